@@ -14,6 +14,7 @@ from pykbroker_conformance.frame.consumer_groups import (
     joined,
     partitions_of,
 )
+from pykbroker_conformance.frame.groups import lasting_group
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -90,7 +91,7 @@ def test_partitions_move_step_by_step(kafka: Kafka) -> None:
 def test_states_of_a_group(kafka: Kafka) -> None:
     """A group is Reconciling while partitions move, Stable when all have what they are to have, Empty when all have left."""
     topic = kafka.topic(partitions=2)
-    first = joined(kafka, topic)
+    first = joined(kafka, topic, group=lasting_group(kafka))
     assert described(kafka, first.group).group_state == "Stable"
     second = Consumer(kafka, first.group, topic)
     second.join()
@@ -100,7 +101,7 @@ def test_states_of_a_group(kafka: Kafka) -> None:
     second.settle({topic.id: [0 if first.owned == {topic.id: [1]} else 1]})
     assert described(kafka, first.group).group_state == "Stable"
     first.leave(), second.leave()
-    assert described(kafka, first.group).group_state in ("Empty", "Dead")  # Dead once it is cleaned up
+    assert described(kafka, first.group).group_state == "Empty"
 
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: the group epoch", **CASE)

@@ -6,6 +6,7 @@ from typing import Any
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.consumer_groups import LEAVE_STATIC, NEW_GROUPS, Consumer, described, joined
+from pykbroker_conformance.frame.groups import lasting_group
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -62,7 +63,7 @@ def test_the_interval_of_a_group(kafka: Kafka) -> None:
 )
 def test_an_administrator_sends_a_member_away(kafka: Kafka) -> None:
     """LeaveGroup removes a member of the newer protocol, too, and its next heartbeat is UNKNOWN_MEMBER_ID."""
-    member = joined(kafka, kafka.topic())
+    member = joined(kafka, kafka.topic(), group=lasting_group(kafka))
     identity = MemberIdentity(member_id=member.id)
     (left,) = kafka.ask(LeaveGroupRequest(group_id=member.group, members=[identity])).members
     assert left.error_code == 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pykbroker_conformance.frame import Kafka, Setting, case
+from pykbroker_conformance.frame.groups import lasting_group
 from pykbroker_conformance.frame.streams_groups import (
     LEAVE,
     STREAMS_GROUPS,
@@ -39,7 +40,7 @@ SOURCE, SINK = 1, 3  # types of nodes
 
 def running(kafka: Kafka) -> StreamsMember:
     """The only member of a fresh group, with the task of its topic."""
-    member = StreamsMember(kafka, kafka.group(), topology("sub", kafka.topic()))
+    member = StreamsMember(kafka, lasting_group(kafka), topology("sub", kafka.topic()))
     assert member.join().error_code == 0
     member.settle({"sub": [0]})
     return member
