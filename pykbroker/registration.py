@@ -53,7 +53,9 @@ CHANGED = {each.code for each in (ConnectionLoss, NoNode, BadVersion, NodeExists
 
 
 class Registration:
-    """current: in the session of now, if there is one. last_epoch: of the latest; -1 before the first."""
+    """current: in the session of now, if there is one. last_epoch: of the latest; -1 before the first. ordered_over: the
+    number of the connection over which the latest order of a controller has come.
+    """
 
     def __init__(
         self,
@@ -81,6 +83,7 @@ class Registration:
         self._clock = clock
         self.current: BrokerImage | None = None
         self.last_epoch = -1
+        self.ordered_over = 0
         self._first_epoch = 0
         self._life = 0  # as in BrokerImage
         self._registered = trio.Event()

@@ -8,6 +8,10 @@ alone. Before logs are deleted the store is asked, too.
 A controller may hear of a new registration before the broker itself has come to know its epoch: after a lost session, its
 orders come while the broker still reads what the cluster looks like. Kafka's controller never repeats an order that was
 refused. So one for a later registration than is known here is held against the store, which has the latest.
+
+A controller gives one order at a time. When it gets no answer, it gives up that connection and goes on over a new one, and
+what it has said first may still come last: a topic that was deleted since would be back. So an order is taken only if no
+other one has come over a newer connection. Its connection is closed, and a controller that still waits there asks again.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from pykbroker.core.cluster.znodes import MalformedZnode, broker_path
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.image_loading import staying_topics
+from pykbroker.server.net.connection import ProtocolError
 from wire.errors import ErrorCode
 from zk.errors import ZkError
 
@@ -37,7 +42,9 @@ logger = get_logger(__name__)
 
 
 async def check(ctx: Context, request: Order) -> None:
-    """Raises: ApiError CLUSTER_AUTHORIZATION_FAILED, STALE_BROKER_EPOCH, STALE_CONTROLLER_EPOCH, KAFKA_STORAGE_ERROR."""
+    """Raises: ApiError CLUSTER_AUTHORIZATION_FAILED, STALE_BROKER_EPOCH, STALE_CONTROLLER_EPOCH, KAFKA_STORAGE_ERROR;
+    ProtocolError.
+    """
     broker = ctx.broker
     if not broker.znodes.is_shared:
         raise ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "this broker is its own controller")
@@ -49,6 +56,11 @@ async def check(ctx: Context, request: Order) -> None:
         raise ApiError(ErrorCode.STALE_BROKER_EPOCH, "the request is not for this registration of the broker")
     if request.controller_epoch < broker.metadata.image.controller_epoch:
         raise ApiError(ErrorCode.STALE_CONTROLLER_EPOCH, "another controller has been elected since")
+    if not request.topic_states:  # it may only ask for a sign of life, over a connection of its own
+        return
+    if ctx.connection.number < broker.registration.ordered_over:
+        raise ProtocolError("an order of the controller has come after later ones, which it must not undo")
+    broker.registration.ordered_over = ctx.connection.number
 
 
 async def stored_epoch(broker: Services) -> int | None:

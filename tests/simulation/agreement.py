@@ -55,6 +55,8 @@ def views(cluster: Cluster, broker: Broker) -> Iterator[tuple[str, object, objec
     controller = nodes.get(znodes.CONTROLLER)
     elected = None if controller is None else znodes.parse_controller(controller.data)
     yield "the controller", image.controller_id, elected
+    gone = [each for each in image.topics if topic_id_of(cluster, each) is None]
+    yield "the topics that are gone", gone, []
     for topic, index, state in partition_states(cluster):
         if topic_id_of(cluster, topic) is None or f"{znodes.DELETE_TOPICS}/{topic}" in nodes:
             continue

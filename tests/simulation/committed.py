@@ -61,6 +61,7 @@ class CommittedWatch:
             return
         if zxid < self._zxid:  # the znodes are those of a while ago
             self._states.clear()
+            self._forget_moved()
         places = None if zxid != self._zxid else {(each.topic_id, each.index) for each in changed}
         self._zxid = zxid
         self._lives |= log_lives(self._cluster)
@@ -78,6 +79,13 @@ class CommittedWatch:
             # Others may still have a former topic of that name.
             if partition.topic_id == topic_id_of(self._cluster, partition.topic):
                 self._check(place, who, partition, known)
+
+    def _forget_moved(self) -> None:
+        """Older znodes name replicas again that were moved away since. What those held once says nothing of them."""
+        for broker_id, broker in self._cluster.brokers.items():
+            held = {(each.topic_id, each.index) for each in broker.replicas}
+            for place in self._latest.keys() - held:
+                self._latest[place].pop(broker_id, None)
 
     def _check(self, place: Place, who: int, partition: Partition, known: dict[int, Partition]) -> None:
         """who: takes most for committed. known: the replicas."""
@@ -125,7 +133,10 @@ class CommittedWatch:
         """Who has all leaves it only if one of those that are left lives: else others would have to wait for the dead."""
         before, self._states[place] = self._states.get(place, state), state
         left, since_s = state["isr"], trio.current_time() - DEAD_S
-        gone = [each for each in before["isr"] if each not in left and is_whole(before, each, self._lives)]
+        accounted = {*left, *map(int, state.get("lost", ()))}  # who has lost his log leaves by himself
+        gone = [
+            each for each in before["isr"] if each not in accounted and is_whole(before, each, self._lives)
+        ]
         if gone and left and all(self._alive_s.get(each, 0) < since_s for each in left):
             raise Surprise(f"{name}: brokers {gone} are not in sync any more, and {left} are, who are dead")
 

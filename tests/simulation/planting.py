@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 from tests.simulation.planted import BUGS
@@ -51,9 +52,15 @@ def search(bug: Bug, seeds: range, program: str) -> str:
                 runs.add(line.rpartition(" ")[2])
     if not runs:
         raise RuntimeError(f"{program} does not even begin with {bug.name}")
-    with lines(ROOT, seeds, program) as usual:
-        changed = len(runs - {line.rpartition(" ")[2] for line in usual})
+    changed = len(runs - usual_runs(seeds, program))
     return f"not found in {len(seeds)} seeds, of which {changed} went another way than without it"
+
+
+@cache
+def usual_runs(seeds: range, program: str) -> set[str]:
+    """The fingerprints of these seeds where nothing is planted."""
+    with lines(ROOT, seeds, program) as usual:
+        return {line.rpartition(" ")[2] for line in usual}
 
 
 @contextmanager

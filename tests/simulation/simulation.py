@@ -136,6 +136,7 @@ class Simulation:
             c.watch.changed = self._look_at_leader
             c.watch.others += CommittedWatch(c), DurableWatch(c)
             await c.create(TOPIC, settings={"min.insync.replicas": "2"})
+            await c.until(lambda: bool(c.isr(TOPIC)))
             scene = Scene(c, self._plan.seed, self.say)
             producer = Producer(scene, TOPIC, 0)
             clients: list[Client] = [Reader(scene, producer, ANYWHERE if self._plan.seed % 2 else (None,))]

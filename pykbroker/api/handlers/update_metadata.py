@@ -4,10 +4,9 @@ Kafka's controller says nothing of partitions that no broker has been able to le
 leader.
 
 It names all live brokers, which this broker watches itself, and the partitions that have changed; leader -2 means that the
-topic is deleted. A controller that gets no answer says more over another connection, and what it has said first may come
-last: an older state than the known one changes nothing. v8 may say that it names all topics there are (KIP-866): others are
-gone then, and so are replicas here that it gives to other brokers. Served is what Kafka 3.9 sends, also with an older
-inter.broker.protocol.version.
+topic is deleted. An older state than the known one changes nothing: a broker reads the znodes itself when it registers.
+v8 may say that it names all topics there are (KIP-866): others are gone then, and so are replicas here that it gives to
+other brokers. Served is what Kafka 3.9 sends, also with an older inter.broker.protocol.version.
 """
 
 from __future__ import annotations

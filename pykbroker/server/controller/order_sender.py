@@ -2,8 +2,9 @@
 
 Theory of operation. For each broker there is the image that it was told last, and a task that tells it the difference to the
 image of now. So nothing is queued: a broker that is slow gets ten changes as one, one that is gone gets none, and one that
-registers anew, or is met for the first time by a new controller, is told everything. Requests may come twice; leader epochs
-see to it that nothing old wins.
+registers anew, or is met for the first time by a new controller, is told everything. A difference that got no answer may
+have been heard or not, so it is told again before the next one is made: else a topic that was made and deleted meanwhile
+would be in neither image, and stay with that broker. Requests may come twice; leader epochs see to it that nothing old wins.
 
 In Kafka's order: LeaderAndIsr, UpdateMetadata, StopReplica, one at a time on one connection; but who is alive is told before
 all, and a replica that is to give way to a new topic of the same name is stopped first. An ISR that changed within a leader
@@ -182,12 +183,7 @@ class ToldBroker:
         while True:
             image, number = self._image, self._number
             if self._told_number < number:
-                try:
-                    await self._announce(self._told, image)
-                except OSError as error:
-                    logger.debug("broker %d cannot be told now: %s", self.broker.id, error)
-                    await trio.sleep(RETRY_S)
-                    continue
+                await self._announce_until_heard(image)
                 gone = [
                     topic_id
                     for topic_id, each in image.deleted.items()
@@ -214,6 +210,14 @@ class ToldBroker:
                 continue
             self._news = trio.Event()
             await self._news.wait()
+
+    async def _announce_until_heard(self, image: ClusterImage) -> None:
+        while True:
+            try:
+                return await self._announce(self._told, image)
+            except OSError as error:
+                logger.debug("broker %d cannot be told now: %s", self.broker.id, error)
+                await trio.sleep(RETRY_S)
 
     async def _announce(self, old: ClusterImage, new: ClusterImage) -> None:
         """Raises: OSError."""

@@ -26,6 +26,7 @@ docs/decisions/0005-one-poller.md compares this with a task for each connection.
 
 from __future__ import annotations
 
+import itertools
 import struct
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
@@ -53,6 +54,7 @@ WORTH_COUNTING = 4 * 1024  # bytes of a request that waits: most are short
 LENGTH_BYTES = 4
 LENGTH = struct.Struct(">I")  # negative ones are longer than any limit so
 LENGTH_AT = LENGTH.unpack_from
+NUMBERS = itertools.count(1)
 
 Answer = list[Part]
 
@@ -78,7 +80,7 @@ class Connection:
     spawn: starts an async function as a task of the server. listener: name of the listener it came in by. last_active_ms:
     monotonic time of the last request; waiting: a request is being waited for; ended: the peer sends nothing more; all for
     the idle check. on_more: called when there is more to do, but others' turn, outside of `on_ready`. after_others: as in
-    `machine.poller`.
+    `machine.poller`. number: higher than that of all connections that were opened before it.
     """
 
     __slots__ = (
@@ -107,6 +109,7 @@ class Connection:
         "local_host",
         "local_port",
         "max_frame_bytes",
+        "number",
         "on_close",
         "on_more",
         "pause",
@@ -133,6 +136,7 @@ class Connection:
         self.transport = transport
         self.service = service
         self.listener = listener
+        self.number = next(NUMBERS)
         self.max_frame_bytes = max_frame_bytes
         self._limit_name = limit_name
         self.peer_host, self.peer_port = transport.peer_host, transport.peer_port

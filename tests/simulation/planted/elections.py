@@ -78,12 +78,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/controller/order_sender.py",
-                (
-                    '                    logger.debug("broker %d cannot be told now: %s", self.broker.id, error)\n'
-                    "                    await trio.sleep(RETRY_S)\n"
-                    "                    continue\n"
-                ),
-                '                    logger.debug("broker %d cannot be told now: %s", self.broker.id, error)\n',
+                'told now: %s", self.broker.id, error)\n                await trio.sleep(RETRY_S)\n',
+                'told now: %s", self.broker.id, error)\n                return None\n',
             ),
         ),
     ),

@@ -13,6 +13,7 @@ from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
 from tests.world.security.test_from_controller import held
 from wire.errors import ErrorCode
+from wire.messages.create_topics import CreatableReplicaAssignment, CreatableTopic
 from wire.messages.stop_replica import StopReplicaPartitionState, StopReplicaTopicState
 from wire.messages.update_metadata import UpdateMetadataTopicState
 
@@ -131,19 +132,42 @@ async def led_by(cluster: Cluster, broker_id: int) -> str:
     raise AssertionError(f"broker {broker_id} leads nothing")
 
 
+def connections(cluster: Cluster, start: int, end: int) -> list[MemoryTransport]:
+    """Those that one broker has opened to another one, as the first one has them."""
+    return [
+        each
+        for each in cluster.world.network.sources.values()
+        if isinstance(each, MemoryTransport)
+        and (each.owner.host_name, each.peer_host, each.peer_port) == (f"b{start}", f"b{end}", 9092)
+    ]
+
+
+@pytest.mark.parametrize("late", ["order", "answer"])
+@on_cluster(within_s=200)
+async def test_a_topic_that_came_and_went_meanwhile_does_not_stay(cluster: Cluster, late: str) -> None:
+    """The controller gives up waiting for one broker, to which it has told of a new topic."""
+    controller = cluster.controller
+    hears = cluster.others(controller)[0]
+    await cluster.create("first")
+    for each in connections(cluster, controller, hears):
+        assert each.far is not None
+        (each if late == "order" else each.far).hold_up(45)
+    only_there = [CreatableReplicaAssignment(partition_index=0, broker_ids=[controller])]
+    topic = CreatableTopic(name="brief", num_partitions=-1, replication_factor=-1, assignments=only_there)
+    await cluster.ask(controller, "CreateTopics", topics=[topic], timeout_ms=1000)
+    await cluster.ask(controller, "DeleteTopics", 5, topic_names=["brief"], timeout_ms=1000)
+    await trio.sleep(60)
+    assert [[*each.metadata.image.topics] for each in cluster.brokers.values()] == [["first"]] * 3
+
+
 @on_cluster(KEEPS_ALL | {"replica.lag.time.max.ms": "4000"})
 async def test_what_comes_late_replaces_no_later_news(cluster: Cluster) -> None:
     controller = cluster.controller
     hears, away = cluster.others(controller)
     topic = await led_by(cluster, controller)
     # What the controller says to one broker is held up, and after a while it says that again over another connection.
-    way = f"b{controller}", f"b{hears}", 9092
-    for each in cluster.world.network.sources.values():
-        if (
-            isinstance(each, MemoryTransport)
-            and (each.owner.host_name, each.peer_host, each.peer_port) == way
-        ):
-            each.hold_up(45)
+    for each in connections(cluster, controller, hears):
+        each.hold_up(45)
     cluster.cut(controller, away)
     await cluster.produce(topic, b"without it")
     cluster.heal()
