@@ -109,22 +109,25 @@ SEEDS ?= 1-1000
 simulation: $(VENV)/.test
 	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
 
+# tests that tell how they get on, and that do not hang although they take long
+LONG = $(BIN)/python -m pytest -q -s -o faulthandler_timeout=0
+
 # exactly once under fire: stock clients copy MESSAGES in transactions while brokers and copiers are killed -9; one broker, and
 # three: ARGS="-k Three"
 MESSAGES ?= 100000
 eos: $(VENV)/.test
-	@EOS_MESSAGES=$(MESSAGES) $(BIN)/python -m pytest -q -s tests/broker/test_exactly_once.py $(ARGS)
+	@EOS_MESSAGES=$(MESSAGES) $(LONG) tests/broker/test_exactly_once.py $(ARGS)
 
 # three brokers and their znodes as processes, twelve kinds of trouble for each of four victims, MESSAGES under each; one of these
 # cells: ARGS="-k 'leader and killed'"
 faults: $(VENV)/.test
-	@FAULT_MESSAGES=$(MESSAGES) $(BIN)/python -m pytest -q -s tests/faults/processes $(ARGS)
+	@FAULT_MESSAGES=$(MESSAGES) $(LONG) tests/faults/processes $(ARGS)
 
 # three nodes that keep the metadata together: one after the other is killed, paused or cut off, by the dice of SEED
 TROUBLES ?= 100
 SEED ?= 1
 troubles: $(VENV)/.test
-	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(BIN)/python -m pytest -q -s tests/faults/processes/test_voters.py $(ARGS)
+	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(LONG) tests/faults/processes/test_voters.py $(ARGS)
 
 bench: $(VENV)/.test compiled
 	@$(BIN)/python bench/run.py $(ARGS)
