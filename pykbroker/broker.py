@@ -154,6 +154,7 @@ class Broker:
             self.clock,
             threads,
             self.znodes.now_ms,
+            lambda: self.metadata.image,
         )
         self.groups = GroupCoordinator(
             self.id, config, self.clock, self.replicas.partition, threads, lambda: self.sharing.states

@@ -13,7 +13,9 @@ younger than min.compaction.lag.ms.
 
 A record without a value, a tombstone, is the last of its key until it goes itself. The pass that first copies it gives its
 batch a delete horizon, delete.retention.ms ahead (KIP-534); a pass after that time leaves it out. So a reader that gets from
-the log's start to its end within delete.retention.ms sees every deletion.
+the log's start to its end within delete.retention.ms sees every deletion. A replica is such a reader, too, and may
+be away for any time: it would keep the value that was deleted, and lead with it one day. So tombstones and markers outlive
+their horizon while a replica is not in sync.
 
 Batches keep base and last offset. One in which nothing is left goes, but for two kinds, which stay as bare headers: the last
 batch of each producer that is still known, because its sequence or its epoch has to survive a replay of the log, and the
@@ -172,6 +174,7 @@ class Pass:
 
     parts: of the map. end_offset: batches from here on stay as they are, the map has not seen them. last_offsets: of
     each known producer's last batch, by producer id. epochs: of the producers that are known by a marker alone.
+    all_in_sync: every replica has what the pass looks at.
     """
 
     parts: Sequence[Mapping[bytes, int]]
@@ -180,6 +183,7 @@ class Pass:
     epochs: Mapping[int, int]
     now_ms: int
     delete_retention_ms: int
+    all_in_sync: bool
 
     def copy(self, batch: Buffer, header: BatchHeader, is_void: bool = False) -> Buffer | None:
         """What stays of a batch: the batch itself where all of it does, None where nothing.
@@ -211,15 +215,19 @@ class Pass:
             data = unpack_records(batch, header)
             kept = list(raw_records(data, header))
             return with_records(header, data, kept, self.now_ms + self.delete_retention_ms)
-        if self.now_ms < header.base_timestamp:
+        if not self._is_expired(header):
             return batch
         return without_records(header) if self._keeps_a_producer(header) else None
+
+    def _is_expired(self, header: BatchHeader) -> bool:
+        """Whether nobody needs the tombstones of this batch any more, or its marker."""
+        has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
+        return has_horizon and self.now_ms >= header.base_timestamp and self.all_in_sync
 
     def _kept(self, data: bytes, header: BatchHeader) -> tuple[list[RawRecord], bool]:
         """(the records that stay, whether a tombstone is among them)."""
         parts = self.parts
-        has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
-        tombstones_go = has_horizon and self.now_ms >= header.base_timestamp
+        tombstones_go = self._is_expired(header)
         kept: list[RawRecord] = []
         has_tombstones = False
         for record in raw_records(data, header):

@@ -4,7 +4,7 @@
 by name, and knows the segments as they were when it was made. What became of them meanwhile is looked at where the new
 segment is taken in (`Log.replace_segments`), on the log's thread.
 
-    job = CompactionJob.of(log, due, ...)    on the log's thread
+    job = CompactionJob(log, due, ...)       on the log's thread
     job.read_keys()                          in the other thread
     while (new := job.write_next()):         in the other thread
         job.take_in(log, new)                on the log's thread
@@ -25,7 +25,7 @@ from pykbroker.log.compaction import Due, OffsetMap, Pass, Room, SealedSegment, 
 from pykbroker.log.compaction import first_dirty_offset as dirty_from
 from pykbroker.log.compaction_transactions import Decided
 from pykbroker.log.file_pool import FilePool
-from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE, AbortedTransaction
+from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
 from pykbroker.log.log import Log
 from pykbroker.log.recovery import scan
 from pykbroker.log.segment import (
@@ -37,7 +37,6 @@ from pykbroker.log.segment import (
     SegmentLimits,
     offset_name,
 )
-from pykbroker.machine.files import Files
 from wire.records.batch import BatchHeader, Buffer, CorruptBatch, InvalidRecord, read_header
 from wire.records.retain import without_records
 
@@ -82,29 +81,32 @@ class CompactionJob:
 
     def __init__(
         self,
-        files: Files,
-        directory: str,
-        sources: Sequence[SealedSegment],
+        log: Log,
         due: Due,
         settings: TopicSettings,
-        last_offsets: dict[int, int],
-        epochs: dict[int, int],
-        aborted: Sequence[AbortedTransaction],
-        cuts: int,
         budget: int,
         now_ms: int,
         pace: Pace,
+        all_in_sync: bool = True,
     ) -> None:
-        """For `of`."""
-        self._files = files
-        self._directory = directory
-        self._sources = sources
+        """budget: bytes for the map of keys. all_in_sync: as in `Pass`. The log must be flushed up to
+        due.first_uncleanable. Raises: OSError.
+        """
+        log.settle()
+        self._files = log.pool.files
+        self._directory = log.path
+        self._sources = [
+            each for each in sources_of(log, settings) if each.next_base <= due.first_uncleanable
+        ]
         self._settings = settings
-        self._last_offsets = last_offsets
-        self._epochs = epochs
-        self._decided = Decided(aborted)
-        self.cuts = cuts
+        producers = log.producers.entries.items()
+        self._last_offsets = {key: entry.batches[-1].last_offset for key, entry in producers if entry.batches}
+        self._epochs = {key: entry.epoch for key, entry in producers if not entry.batches}
+        # A transaction that wrote to these segments may have been aborted in a later one.
+        self._decided = Decided(entry for segment in log.segments for entry in segment.aborted)
+        self.cuts = log.cuts
         self._now_ms = now_ms
+        self._all_in_sync = all_in_sync
         self._pace = pace
         self._unpaced = 0
         self._map = OffsetMap(due.first_dirty, budget)
@@ -113,37 +115,6 @@ class CompactionJob:
         self._waiting: deque[SealedSegment] = deque()  # sources that are not copied yet
         self.keys = 0  # different ones that the map holds
         self.bytes_read = self.bytes_written = 0
-
-    @classmethod
-    def of(
-        cls, log: Log, due: Due, settings: TopicSettings, budget: int, now_ms: int, pace: Pace
-    ) -> CompactionJob:
-        """budget: bytes for the map of keys. The log must be flushed up to due.first_uncleanable. Raises: OSError."""
-        log.settle()
-        sources = [
-            source for source in sources_of(log, settings) if source.next_base <= due.first_uncleanable
-        ]
-        producers = log.producers.entries.items()
-        last_offsets = {
-            producer_id: entry.batches[-1].last_offset for producer_id, entry in producers if entry.batches
-        }
-        epochs = {producer_id: entry.epoch for producer_id, entry in producers if not entry.batches}
-        # a transaction that wrote to these segments may have been aborted in a later one
-        aborted = [entry for segment in log.segments for entry in segment.aborted]
-        return cls(
-            log.pool.files,
-            log.path,
-            sources,
-            due,
-            settings,
-            last_offsets,
-            epochs,
-            aborted,
-            log.cuts,
-            budget,
-            now_ms,
-            pace,
-        )
 
     @property
     def end_offset(self) -> int:
@@ -197,6 +168,7 @@ class CompactionJob:
             self._epochs,
             self._now_ms,
             self._settings.delete_retention_ms,
+            self._all_in_sync,
         )
 
     def _fits(self, room: Room, following: SealedSegment) -> bool:

@@ -23,7 +23,7 @@ def compact(
     if not due.is_due:
         return None
     log.flush()
-    job = CompactionJob.of(log, due, log.settings, budget, now_ms, pace)
+    job = CompactionJob(log, due, log.settings, budget, now_ms, pace)
     job.read_keys()
     while (new := job.write_next()) is not None:
         aside = job.take_in(log, new)

@@ -304,7 +304,7 @@ def test_a_pass_ends_when_its_segments_are_gone(disk: Any, open_log: Callable[..
         rolled(log)
     log.flush()
     due = look_at(log, 4, log.settings, 1000)
-    job = CompactionJob.of(log, due, log.settings, 1 << 20, 1000, lambda count: None)
+    job = CompactionJob(log, due, log.settings, 1 << 20, 1000, lambda count: None)
     job.read_keys()
     new = job.write_next()
     assert new is not None

@@ -19,6 +19,7 @@ from operator import itemgetter
 import trio
 
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
 from pykbroker.log.compaction import Due, Uncleanable
 from pykbroker.log.compaction_pass import CompactionJob, look_at
@@ -46,7 +47,9 @@ class Abandoned(Exception):
 
 
 class Compactor:
-    """partitions: all that this broker holds, now. config: the broker's settings, now."""
+    """partitions: all that this broker holds, now. config: the broker's settings, now. image: the cluster, now; followers
+    know from nothing else who is in sync.
+    """
 
     def __init__(
         self,
@@ -56,7 +59,9 @@ class Compactor:
         clock: Clock,
         threads: Threads,
         jumps: ClockJumps | None = None,
+        image: Callable[[], ClusterImage] = ClusterImage,
     ) -> None:
+        self._image = image
         self._log_dirs = log_dirs
         self._partitions = partitions
         self._config = config
@@ -173,7 +178,9 @@ class Compactor:
         budget = config.integer("log.cleaner.dedupe.buffer.size") // threads
         bytes_per_second = config.number("log.cleaner.io.max.bytes.per.second") / threads
         pace = Pace(partition, bytes_per_second, self._threads)
-        job = CompactionJob.of(log, due, partition.settings, budget, self._now_ms(), pace)
+        state = self._image().partition(partition.topic, partition.index)
+        all_in_sync = state is None or len(state.isr) == len(state.replicas)
+        job = CompactionJob(log, due, partition.settings, budget, self._now_ms(), pace, all_in_sync)
         await self._threads.run(job.read_keys)
         while (new := await self._threads.run(job.write_next)) is not None:
             aside = None if partition.closed else job.take_in(log, new)

@@ -16,6 +16,7 @@ import trio
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic_settings import NEVER
+from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.machine.clock import Clock, ClockJumps
 from pykbroker.machine.threads import Threads
@@ -36,7 +37,7 @@ FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # pauses before a log that could
 
 
 class Upkeep:
-    """config: the broker's settings, now."""
+    """config: the broker's settings, now. image: the cluster, now."""
 
     def __init__(
         self,
@@ -46,7 +47,9 @@ class Upkeep:
         clock: Clock,
         threads: Threads,
         server_time: ServerTime | None = None,
+        image: Callable[[], ClusterImage] = ClusterImage,
     ) -> None:
+        self._image = image
         self._replicas = replicas
         self._server_time = server_time
         self._log_dirs = log_dirs
@@ -178,4 +181,5 @@ class Upkeep:
             self._clock,
             self._threads,
             self._jumps,
+            self._image,
         ).run()

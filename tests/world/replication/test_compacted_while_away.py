@@ -1,0 +1,49 @@
+"""A replica is away for longer than delete.retention.ms, and hears all the same of what was deleted and aborted."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.world.cluster import Cluster
+from tests.world.in_memory import on_cluster
+from tests.world.transactional import Producer
+
+SETTINGS = {
+    "cleanup.policy": "compact",
+    "internal.segment.bytes": "200",
+    "min.cleanable.dirty.ratio": "0.01",
+    "delete.retention.ms": "1000",
+}
+
+
+async def compact_twice(writer: Producer) -> None:
+    """The first pass gives tombstones and markers their horizon, and a later one finds it past."""
+    for _ in range(6):
+        await writer.send("t", 0, keyed=[(b"other", b"x" * 60)])
+        await writer.end(True)
+        await trio.sleep(3)
+
+
+@pytest.mark.parametrize("undone", ["deleted", "aborted"])
+@on_cluster({"log.cleaner.backoff.ms": "500"}, within_s=600)
+async def test_what_was_undone_does_not_come_back(cluster: Cluster, undone: str) -> None:
+    await cluster.create("t", settings=SETTINGS)
+    away = cluster.others(await cluster.leader("t"))[0]
+    writer = Producer(cluster, "writer")
+    await writer.begin()
+    await writer.send("t", 0, keyed=[(b"key", b"value")])
+    if undone == "deleted":
+        await writer.end(True)
+    await cluster.stop(away)
+    if undone == "deleted":
+        await writer.send("t", 0, keyed=[(b"key", None)])
+    await writer.end(undone == "deleted")
+    await compact_twice(writer)
+    await cluster.start(away)
+    await cluster.until_in_sync("t")
+    await cluster.move("t", away)
+    await cluster.until(lambda: cluster.isr("t") == {away})
+    # Now nobody is waited for any more.
+    await compact_twice(writer)
+    assert {each.key for each in await writer.committed_records("t")} == {b"other"}
