@@ -57,5 +57,10 @@ class TopicSettings:
         return "compact" in self.cleanup_policy
 
     @property
+    def largest_batch_bytes(self) -> int:
+        """A batch has to fit into a segment, too."""
+        return min(self.max_message_bytes, self.segment_bytes)
+
+    @property
     def is_log_append_time(self) -> bool:
         return self.message_timestamp_type == LOG_APPEND_TIME

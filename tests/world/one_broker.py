@@ -81,8 +81,8 @@ async def consume(client: Client, topic: str) -> list[bytes | None]:
         values += [record.value for record in records_in(partition.records)]
 
 
-async def create(client: Client, topic: str) -> None:
+async def create(client: Client, topic: str, partitions: int = 1) -> None:
     answer = await client.ask(
-        "CreateTopics", topics=[CreatableTopic(name=topic, num_partitions=1, replication_factor=1)]
+        "CreateTopics", topics=[CreatableTopic(name=topic, num_partitions=partitions, replication_factor=1)]
     )
     assert [each.error_code for each in answer.topics] == [0]

@@ -64,7 +64,9 @@ class GroupCoordinator(Base):
         def make_machine(partition: Partition) -> GroupMachine:
             from pykbroker.core.groups.machine import GroupMachine  # nothing that a start should pay for
 
-            return GroupMachine(rules._replace(max_batch_bytes=lambda: partition.settings.max_message_bytes))
+            return GroupMachine(
+                rules._replace(max_batch_bytes=lambda: partition.settings.largest_batch_bytes)
+            )
 
         super().__init__(
             OFFSETS_TOPIC, make_machine, broker_id, clock, partition, self._perform_effect, options

@@ -414,7 +414,7 @@ class Shard(Generic[Command, MachineRecord]):
 
     def _appended(self, batches: Batches, now_ms: int) -> Iterator[None]:
         """Appends one batch at each step."""
-        most = self._partition.settings.max_message_bytes
+        most = self._partition.settings.largest_batch_bytes
         for batch in built(batches, now_ms, most, self._options.codec):
             appended = self._partition.append_as_leader(batch, AppendOrigin.COORDINATOR)
             self._applied_upto = appended.last_offset + 1

@@ -80,7 +80,7 @@ class TransactionCoordinator(Base):
                     config.integer("transactional.id.expiration.ms"),
                     config.integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
                     version,
-                    lambda: partition.settings.max_message_bytes,
+                    lambda: partition.settings.largest_batch_bytes,
                 )
             )
 

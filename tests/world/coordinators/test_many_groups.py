@@ -1,4 +1,4 @@
-"""A list of very many groups is made beside the loop."""
+"""A list of very many groups is made beside the loop, and very many offsets end no coordinator."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pykbroker.testing.threads import InlineThreads
 from pykbroker.testing.world import MemoryWorld
 from tests.world.in_memory import in_world
 from tests.world.one_broker import create, serving
+from wire.errors import ErrorCode
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 
 T = TypeVar("T")
@@ -57,3 +58,20 @@ async def test_many_groups_are_listed_beside_the_loop(world: MemoryWorld) -> Non
             listed = (await client.ask("ListGroups")).groups
             assert {each.group_id for each in listed} == groups
             assert (list_groups.answer in threads.work) is (count > list_groups.FEW)
+
+
+@in_world()
+async def test_offsets_that_fill_more_than_a_segment_are_refused_and_cost_nobody_else(
+    world: MemoryWorld,
+) -> None:
+    async with serving(world.host("a"), **{"offsets.topic.segment.bytes": "1000"}) as client:
+        await create(client, "t", 40)
+        await client.ask("FindCoordinator", key_type=0, coordinator_keys=["g"])
+        rows = [OffsetCommitRequestPartition(partition_index=each, committed_offset=0) for each in range(40)]
+        topics = [OffsetCommitRequestTopic(name="t", partitions=rows)]
+        answer = await client.ask(
+            "OffsetCommit", 8, group_id="g", generation_id_or_member_epoch=-1, topics=topics
+        )
+        assert {each.error_code for each in answer.topics[0].partitions} == {
+            ErrorCode.INVALID_COMMIT_OFFSET_SIZE
+        }
