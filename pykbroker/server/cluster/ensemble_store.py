@@ -223,10 +223,11 @@ class EnsembleStore(BrokerStore):
                 " start one (`pykbroker zookeeper` is one), or remove the setting: then the broker keeps its znodes itself",
                 ExitCode.TEMPFAIL,
             )
-        # As the former one was granted, too; and a server that starts again counts the time of every session from there.
-        longest_s = self._client.timeout_ms / 1000 + 1
-        while trio.current_time() < self._connected_at + longest_s:
-            with trio.move_on_at(self._connected_at + longest_s):
+        # The former session was granted as long as this one, and servers look at sessions in ticks of up to half of that.
+        # Its time begins anew with a try to end it that has failed, and with a server that starts again.
+        longest_s, tried_at = 1.5 * self._client.timeout_ms / 1000 + 1, trio.current_time()
+        while trio.current_time() < (deadline := max(tried_at, self._connected_at) + longest_s):
+            with trio.move_on_at(deadline):
                 await wait_unregistered(self._client, self._broker_id)
                 return
             # While no server is there, no session ends.

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from pykbroker.core.cluster import znodes
+from pykbroker.server.cluster.ensemble_store import EnsembleStore
 from tests.world.by_hand import by_hand
 from tests.world.cluster import KEEPS_ALL, ZNODES, Cluster
 from tests.world.in_memory import on_cluster
@@ -58,3 +59,25 @@ async def test_a_broker_registers_as_soon_as_its_former_session_ends(
     begun = trio.current_time()
     await cluster.until(lambda: cluster.brokers[0].registration.current is not None)
     assert trio.current_time() - begun < 20
+
+
+@on_cluster()
+async def test_a_start_outwaits_a_former_session_that_it_has_failed_to_end(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The try has come as far as the server, which counts the time of that session anew."""
+
+    async def end_in_vain(store: EnsembleStore) -> None:
+        assert store._former is not None
+        await trio.sleep(4)
+        former = store._make_client(store._former.ticket)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(former.run)
+            await former.exists("/")
+            nursery.cancel_scope.cancel()
+
+    monkeypatch.setattr(EnsembleStore, "_end_former", end_in_vain)
+    killed = cluster.others(cluster.controller)[0]
+    cluster.kill(killed)
+    await cluster.start(killed)
+    assert cluster.brokers[killed].registration.current is not None
