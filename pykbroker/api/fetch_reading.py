@@ -162,9 +162,13 @@ def read_one(
     epoch = wanted.current_leader_epoch  # every negative number means none (FetchRequest.optionalEpoch)
     from_any = partition.stood_down if isolation == READ_ALL else ctx.version >= FIRST_FROM_FOLLOWERS
     partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, from_any)
-    if not partition.is_leader and wanted.fetch_offset > partition.log_end_offset:
-        # This replica has not come that far, which says nothing of the leader.
-        raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
+    if wanted.fetch_offset > partition.log.log_end_offset:
+        # This replica has not come that far, which says nothing of the leader. A consumer that heard OFFSET_OUT_OF_RANGE
+        # would begin anew at one end of the log, and repeat records or pass them by.
+        if not partition.is_leader:
+            raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
+        if isolation != READ_ALL and partition.has_doubt():
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"another broker may lead {partition} by now")
     if ctx.version < FIRST_WITH_ZSTD:
         if partition.settings.compression_type == "zstd":
             raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)

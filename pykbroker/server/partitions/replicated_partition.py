@@ -361,11 +361,15 @@ class ReplicatedPartition(StoredPartition):
             self.in_doubt = True  # the whole process may have stood still, and has heard of nothing yet
         return self.in_doubt or (self.flush_messages > 0 and self.awaits_flush)
 
+    def has_doubt(self) -> bool:
+        """Whether this leader is in doubt, or would be if it had looked since its process last stood still."""
+        return self.followers is not None and (self.in_doubt or self._rules.others_may_lead())
+
     def may_be_deposed(self) -> bool:
         """Whether another broker may know more by now: this leader is in doubt, and somebody who can be elected does not
         fetch. Then nothing that only its own log says may be told.
         """
-        if self.followers is None or not (self.in_doubt or self._rules.others_may_lead()):
+        if self.followers is None or not self.has_doubt():
             return False
         return self.followers.is_left(self._clock.monotonic_ms() - self._rules.silence_ms)
 

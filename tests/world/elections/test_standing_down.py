@@ -6,10 +6,12 @@ from typing import Any
 
 import trio
 
+from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.in_memory import in_world, on_cluster
 from wire.errors import ErrorCode
+from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
 
@@ -133,3 +135,22 @@ async def test_a_leader_that_stood_still_acknowledges_nothing_that_gets_lost(clu
     # What it has acknowledged is there.
     await cluster.until_in_sync("t")
     assert len(await cluster.values("t")) == codes.count(ErrorCode.NONE)
+
+
+@on_cluster(delay_s=0.001)
+async def test_a_leader_that_stood_still_tells_no_consumer_that_it_is_out_of_range(cluster: Cluster) -> None:
+    """The consumer has read on at the next leader, and names no leader epoch."""
+    await cluster.create("t")
+    leader = await cluster.leader("t")
+    other = cluster.others(leader)[0]
+    cluster.pause(leader)
+    await cluster.until(lambda: cluster.partition("t", known_by=other).leader != leader)
+    await trio.sleep(1)
+    assert await produce(cluster, cluster.partition("t", known_by=other).leader, "t", -1) == ErrorCode.NONE
+    asked = FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=1000)
+    async with await Client.connect(cluster.network, f"b{leader}", 9092) as client:
+        await client.tell("Fetch", 4, max_wait_ms=0, topics=[FetchTopic(topic="t", partitions=[asked])])
+        await trio.sleep(0.1)
+        cluster.resume(leader)
+        answer = await client.answer("Fetch", 4)
+    assert answer.responses[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
