@@ -142,6 +142,7 @@ class MemoryDisk:
     capacity: bytes that fit, None for no bound. truncate_fails, fsync_fails: such calls raise EIO. renames_left: so many
     succeed before there is no space for another name, None: all. fsyncs: how many there were. now_ms: the time with
     which written files are stamped. boot_id: what the machine calls its present start; empty if it does not say.
+    copies: how often all of it was copied, after which its directories are other ones.
     """
 
     def __init__(self, capacity: int | None = None, now_ms: Callable[[], int] = lambda: START_MS) -> None:
@@ -151,6 +152,7 @@ class MemoryDisk:
         self.renames_left: int | None = None
         self.fsyncs = 0
         self.boot_id = ""
+        self.copies = 0
         self.open_files = 0
         self.locks: set[str] = set()
         self._names = Names()
@@ -217,12 +219,17 @@ class MemoryDisk:
         """The disk that the next process finds after this one was killed: everything is there, and no lock is held. A crash
         may still take what was not synced before.
         """
-        found = type(self)(self.capacity, self.now_ms)
+        found = self._empty()
         found._names, found._synced, found._changes = deepcopy((self._names, self._synced, self._changes))
         return found
 
-    def _with(self, names: Names, keep: Callable[[Inode], Inode]) -> MemoryDisk:
+    def _empty(self) -> MemoryDisk:
         found = type(self)(self.capacity, self.now_ms)
+        found.copies = self.copies
+        return found
+
+    def _with(self, names: Names, keep: Callable[[Inode], Inode]) -> MemoryDisk:
+        found = self._empty()
         for entries in names.entries.values():
             for name, inode in entries.items():
                 entries[name] = None if inode is None else keep(inode)
@@ -275,7 +282,9 @@ class MemoryDisk:
     def identity(self, path: str) -> str:
         if not self.exists(path):
             raise failure(errno.ENOENT, path)
-        return readable(path) if path in self._names.entries else str(self.inode(path).number)
+        if path in self._names.entries:
+            return readable(path) + "'" * self.copies
+        return str(self.inode(path).number)
 
     def set_modified_ms(self, path: str, modified_ms: int) -> None:
         self.inode(path).modified_ms = modified_ms

@@ -57,6 +57,7 @@ class CommittedWatch:
 
     def __call__(self, changed: Sequence[Partition]) -> None:
         zxid = self._cluster.znodes.tree.zxid
+        self._alive_s |= dict.fromkeys(self._cluster.alive, trio.current_time())
         if not changed and zxid == self._zxid:
             return
         if zxid < self._zxid:  # the znodes are those of a while ago
@@ -65,7 +66,6 @@ class CommittedWatch:
         places = None if zxid != self._zxid else {(each.topic_id, each.index) for each in changed}
         self._zxid = zxid
         self._lives |= log_lives(self._cluster)
-        self._alive_s |= dict.fromkeys(self._cluster.alive, trio.current_time())
         running: dict[Place, dict[int, Partition]] = {}
         for broker_id, broker in self._cluster.alive.items():
             for each in broker.replicas:
@@ -106,6 +106,8 @@ class CommittedWatch:
         if place not in self._committed:
             return
         committed = self._committed[place]
+        if any(committed.offset < each.log.log_start_offset for each in known.values()):
+            return  # it is deleted, and the others are about to hear of that
         told = f"{name}: broker {who} takes offset {committed.offset} for committed"
         if committed is before:
             told = f"{name}: offset {committed.offset} was taken for committed"

@@ -31,6 +31,7 @@ FENCED = (  # also by the coordinator, when the transaction took too long
     ErrorCode.PRODUCER_FENCED,
     ErrorCode.INVALID_PRODUCER_EPOCH,
     ErrorCode.INVALID_TXN_STATE,
+    ErrorCode.TRANSACTION_ABORTABLE,
 )
 
 

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol
 
 import trio
 
+from pykbroker.core.cluster.image import NOTHING
 from tests.world.cluster import Cluster
 
 TOPIC = "t"  # to which somebody writes in each run
 
 BUSY_S, CALM_S = 0.05, 2.0  # the pause between two requests
+MADE_S = 120.0
 QUIET_S = 20.0  # after which nothing of the latest trouble is left
 
 
@@ -48,6 +51,15 @@ class Scene:
     say: Callable[[str], None]
     pace: Pace = field(default_factory=Pace)
     took_back: bool = False
+
+    async def create(self, topic: str, partitions: int = 1, settings: Mapping[str, str] = NOTHING) -> None:
+        """Returns when all brokers know it. Answers may be lost on the way, also before the first trouble."""
+        with trio.fail_after(MADE_S):
+            while not self.cluster.isr(topic):
+                with suppress(AssertionError):
+                    await self.cluster.create(topic, partitions, settings=settings)
+                with suppress(trio.TooSlowError):
+                    await self.cluster.until(lambda: bool(self.cluster.isr(topic)), QUIET_S)
 
 
 class Client(Protocol):

@@ -32,7 +32,7 @@ from pykbroker.testing.world import MemoryWorld
 from tests.simulation.administrators import Administrator
 from tests.simulation.agreement import check_agreement
 from tests.simulation.clients import Committer, Producer, Reader
-from tests.simulation.committed import CommittedWatch
+from tests.simulation.committed import CommittedWatch, in_sync, state_of
 from tests.simulation.copiers import COPY, PARTITIONS, TIMEOUT_S, Checker, Copying
 from tests.simulation.durable import DurableWatch
 from tests.simulation.lines import Lines
@@ -71,13 +71,13 @@ async def commits(scene: Scene, producer: Producer) -> list[Client]:
 
 
 async def copies(scene: Scene, producer: Producer) -> list[Client]:
-    await scene.cluster.create(COPY, PARTITIONS)
+    await scene.create(COPY, PARTITIONS)
     return [Copying(scene, producer), *(Checker(scene, producer, index) for index in range(PARTITIONS))]
 
 
 async def joins(scene: Scene, producer: Producer) -> list[Client]:
     copy = "copy-of-members"
-    await scene.cluster.create(copy, PARTITIONS)
+    await scene.create(copy, PARTITIONS)
     return [
         Members(scene, producer, copy),
         *(Checker(scene, producer, index, copy) for index in range(PARTITIONS)),
@@ -89,7 +89,7 @@ async def shares(scene: Scene, producer: Producer) -> list[Client]:
 
 
 async def keeps_a_table(scene: Scene, producer: Producer) -> list[Client]:
-    await scene.cluster.create(TABLE, settings=TABLE_SETTINGS)
+    await scene.create(TABLE, settings=TABLE_SETTINGS)
     return [Table(scene)]
 
 
@@ -135,9 +135,8 @@ class Simulation:
             c.starts_again = True
             c.watch.changed = self._look_at_leader
             c.watch.others += CommittedWatch(c), DurableWatch(c)
-            await c.create(TOPIC, settings={"min.insync.replicas": "2"})
-            await c.until(lambda: bool(c.isr(TOPIC)))
             scene = Scene(c, self._plan.seed, self.say)
+            await scene.create(TOPIC, settings={"min.insync.replicas": "2"})
             producer = Producer(scene, TOPIC, 0)
             clients: list[Client] = [Reader(scene, producer, ANYWHERE if self._plan.seed % 2 else (None,))]
             for name, made in CLIENTS.items():
@@ -211,7 +210,10 @@ class Simulation:
                 f"{topic.name}-{each.index}"
                 for topic in topics.values()
                 for each in topic.partitions
-                if each.adding or each.removing or c.isr(topic.name, each.index) != set(each.replicas)
+                if each.adding
+                or each.removing
+                or c.isr(topic.name, each.index) != {*each.replicas}
+                or {*in_sync(c, state_of(c, (topic.name, each.index)))} != {*each.replicas}
             ]
 
         with trio.move_on_after(180) as scope:

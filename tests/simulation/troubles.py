@@ -16,7 +16,6 @@ import trio
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.cluster.znodes import broker_path
-from pykbroker.log.replaced_disks import read_run
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.sockets import MemoryTransport
@@ -25,6 +24,7 @@ from tests.simulation.links import HOSTS, Links
 from tests.simulation.plans import CONTROLLER, COORDINATOR, FOLLOWER, LEADER, Trouble
 from tests.simulation.scenes import TOPIC, Scene, Surprise
 from tests.world.by_hand import by_hand, delete_all
+from tests.world.voters import VotingCluster
 from zk.data import KeeperState
 
 BROKERS = range(3)
@@ -102,6 +102,9 @@ class Troubles:
             return
         broker_id = self._dice.choice(running)
         self._copies[broker_id] = self._disk(f"b{broker_id}")
+        self._copies[
+            broker_id
+        ].copies += 1  # one that is put back into the very same directory cannot be told
         topics = self._cluster.brokers[broker_id].metadata.image.topics
         if {"__consumer_offsets", "__transaction_state"} <= topics.keys():
             self._copied_znodes[:] = [self._disk("zk")]
@@ -149,6 +152,10 @@ class Troubles:
         await trio.sleep(away_s)
         if away_s < max(AWAY_S):
             return
+        if isinstance(
+            self._cluster, VotingCluster
+        ):  # the two that are left decide nothing without each other
+            self.heal_network()
         with trio.move_on_after(TAKEN_OVER_S):
             while self._left_behind(victim):  # noqa: ASYNC110 - the znodes are looked at from outside
                 await trio.sleep(0.5)
@@ -427,9 +434,6 @@ class Troubles:
         await self._in_sync()
         disk = self._dice.choice((None, self._copies.get(victim)))
         self._scene.took_back = True
-        # A copy that was taken during the latest run cannot be told from the disk itself, and would lead.
-        if disk is not None and read_run(disk, LOG_DIR) == read_run(self._disk(f"b{victim}"), LOG_DIR):
-            disk = None
         self._cluster.kill(victim, disk=disk or MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
         for other in list(self._cluster.brokers):
             self._cluster.kill(other)
@@ -542,7 +546,9 @@ class Troubles:
         """That of one broker is set, until its machine starts again."""
         clock = self._cluster.brokers[victim].clock
         assert isinstance(clock, VirtualClock)
-        clock.set(clock.now_ms() + self._dice.choice((-3_600_000, -60_000, 60_000, 3_600_000)))
+        clock.set(
+            self._cluster.world.clock.now_ms() + self._dice.choice((-3_600_000, -60_000, 60_000, 3_600_000))
+        )
 
     async def _store_killed(self, victim: int) -> None:
         """kill -9 of the znodes' server, which comes back."""

@@ -4,16 +4,8 @@ from __future__ import annotations
 
 import trio
 
-from pykbroker.testing.disk import MemoryDisk
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
-
-
-class Copy(MemoryDisk):
-    """Of the directories, on the same machine."""
-
-    def identity(self, path: str) -> str:
-        return f"a copy of {path}"
 
 
 @on_cluster(KEEPS_ALL | {"auto.leader.rebalance.enable": "false"})
@@ -22,7 +14,8 @@ async def test_a_copy_that_lacks_records_does_not_lead(cluster: Cluster) -> None
     await cluster.until_in_sync("t")
     await cluster.produce("t", b"1")
     first = await cluster.leader("t")
-    copy = Copy.holding(cluster.host(first).disk.contents())
+    copy = cluster.host(first).disk.after_kill()
+    copy.copies += 1
     await cluster.produce("t", b"2")
     # All are killed, and the copy is up first.
     cluster.kill(first, disk=copy)
