@@ -8,6 +8,9 @@ the version of /controller_epoch: one that was deposed without noticing changes 
 broker. A change larger than one transaction is cut only where a start in between would find what is missing and complete it
 (server/cluster/image_loading.py).
 
+What clients ask for waits in a line of its own before that lock. So an election waits for one such change, and not for all
+that clients have sent, and have perhaps given up long ago.
+
 A failed write leaves the image behind the store at most, never before it. What of it came to stand in the store is looked up
 at once, and before every change until that has succeeded.
 
@@ -78,6 +81,7 @@ class ClusterWriter:
         self._clock = clock
         self.intact: int | None = None
         self._lock = trio.Lock()
+        self._clients_line = trio.Lock()
         self.epoch_version = -1
         self.is_behind = False
         self.deletions = TopicDeletions(self, logs)
@@ -143,6 +147,22 @@ class ClusterWriter:
                 yield self._metadata.image
             except ZkError as error:  # also what was looked up for the decision
                 raise _told(error) from error
+
+    @asynccontextmanager
+    async def change_for_client(self, anywhere: bool = False) -> AsyncIterator[ClusterImage]:
+        """As `change`, behind other clients."""
+        async with self._clients_line, self.change(anywhere) as image:
+            yield image
+
+    async def commit_settings(self, steps: Sequence[Step], image: ClusterImage) -> None:
+        """As `commit`, for one transaction that every broker may write. Where it fails the cluster is not loaded anew: it
+        stands whole or not at all, and its notification tells of it.
+
+        Raises: ZkError.
+        """
+        with trio.CancelScope(shield=True):
+            await self.write([steps])
+            self._metadata.swap(image)
 
     async def commit(self, groups: Sequence[Sequence[Step]], image: ClusterImage) -> None:
         """Write the steps, and then make this the image. Only within `change`.

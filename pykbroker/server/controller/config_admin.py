@@ -72,7 +72,7 @@ class ConfigAdmin:
 
     async def _alter(self, wanted: Alteration, validate_only: bool) -> ApiError | None:
         try:
-            async with self._writer.change(anywhere=True) as image:
+            async with self._writer.change_for_client(anywhere=True) as image:
                 planned = plan_alteration(image, wanted, self._broker_id, self._config())
                 if wanted.kind == Resource.BROKER and self._check_change is not None:
                     await self._check_change(self._config(), self._changed(planned))
@@ -100,7 +100,7 @@ class ConfigAdmin:
         """What is set on a user, a client id or an address. changed: makes the whole of it from what is there now, and may
         raise ApiError. Raises: ApiError.
         """
-        async with self._writer.change(anywhere=True) as image:
+        async with self._writer.change_for_client(anywhere=True) as image:
             stored, version = await self._stored(image, entity)
             planned = Planned(entity, dict(changed(stored)))
             if planned.config != stored:
@@ -143,7 +143,7 @@ class ConfigAdmin:
         steps.append(Create(path, data) if version is None else SetData(path, data, version))
         steps.append(self._notifications.create(znodes.format_config_change(planned.entity)))
         await self._notifications.tidy()
-        await self._writer.commit([steps], image.with_config(planned.entity, planned.config))
+        await self._writer.commit_settings(steps, image.with_config(planned.entity, planned.config))
 
     async def follow(self) -> None:
         """Take in what any broker changes, until cancelled. Raises: ZkError."""

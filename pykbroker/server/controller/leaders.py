@@ -311,7 +311,7 @@ class Leaders:
         self, places: Iterable[TopicPartition], unclean: bool = False
     ) -> dict[TopicPartition, ApiError | None]:
         """Have partitions led as `elected` says; why not, where that cannot be. Raises: ApiError."""
-        async with self._writer.change() as image:
+        async with self._writer.change_for_client() as image:
             lives = lives_of(image.brokers)
             may_lead = await self._notes.electable(image, lives) if unclean else {}
 
@@ -341,7 +341,7 @@ class Leaders:
 
         resize: they may get more or fewer replicas than they have. Raises: ApiError.
         """
-        async with self._writer.change() as image:
+        async with self._writer.change_for_client() as image:
             outcome = await self._each(
                 image, wanted, lambda place: plan_move(image, *place, wanted[place], resize)
             )

@@ -167,7 +167,7 @@ class TopicAdmin:
         """unified: names of this request's topics, by what they would be called in metrics. charge: None: only validate."""
         results: list[TopicImage | ApiError] = []
         try:
-            async with self._writer.change() as image:
+            async with self._writer.change_for_client() as image:
                 results = self._plan_topics(image, topics, defaults, unified)
                 if charge is not None:
                     with ExitStack() as logs:
@@ -265,7 +265,7 @@ class TopicAdmin:
         more: dict[str, Sequence[PartitionImage]] = {}
         budget = MAX_NEW_PARTITIONS_PER_REQUEST
         try:
-            async with self._writer.change() as image, AsyncExitStack() as logs:
+            async with self._writer.change_for_client() as image, AsyncExitStack() as logs:
                 for each in wanted:
                     if results and len(results) % REFUSED_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
@@ -310,7 +310,7 @@ class TopicAdmin:
         unpaid: dict[str, ApiError] = {}
         refused: ApiError | None = None
         try:
-            async with self._writer.change() as image:
+            async with self._writer.change_for_client() as image:
                 for name in names:
                     topic_id = id_of(image, name)
                     if topic_id is not None and (ids or {}).get(name, topic_id) == topic_id:
@@ -323,7 +323,7 @@ class TopicAdmin:
                     await self._writer.deletions.begin(sorted(known))
             await self._told()
             if self._writer.image.deleted:  # mostly all have told by now that their logs are gone
-                async with self._writer.change():
+                async with self._writer.change_for_client():
                     await self._writer.deletions.end()
         except ApiError as error:
             refused = error

@@ -11,6 +11,7 @@ from tests.world.by_hand import by_hand
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
 from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
+from wire.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource
 from zk.operations import Create, Delete, SetData
 
 WAY_S = 0.05  # one way
@@ -129,3 +130,27 @@ async def test_writes_that_do_not_fit_into_one_transaction(cluster: Cluster) -> 
     assert trio.current_time() - began < 4 * WAY_S
     names, _ = await store.children("/numbers")
     assert len(names) == 8 * 300
+
+
+@on_cluster({"auto.leader.rebalance.enable": "false"}, delay=delay)
+async def test_an_election_waits_for_no_queue_of_clients(cluster: Cluster) -> None:
+    """Each of their changes takes some ways there and back, and all together take minutes."""
+    await cluster.create("t", partitions=3)
+    controller = cluster.controller
+    dead = cluster.others(controller)[0]
+
+    async def alter(number: int) -> None:
+        configs = [AlterableConfig(name="retention.ms", value=str(number))]
+        resources = [AlterConfigsResource(resource_type=2, resource_name="t", configs=configs)]
+        await cluster.ask(controller, "IncrementalAlterConfigs", 1, resources=resources)
+
+    async with trio.open_nursery() as nursery:
+        for number in range(500):
+            nursery.start_soon(alter, 1_000_000 + number)
+        await trio.sleep(1)
+        cluster.kill(dead)
+        partitions = range(3)
+        await cluster.until(
+            lambda: all(cluster.partition("t", each, controller).leader != dead for each in partitions), 15
+        )
+        nursery.cancel_scope.cancel()

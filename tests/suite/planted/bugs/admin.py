@@ -73,10 +73,10 @@ BUGS = (
         edits=(
             Edit(
                 TOPICS,
-                "            async with self._writer.change() as image:\n"
+                "            async with self._writer.change_for_client() as image:\n"
                 "                results = self._plan_topics(image, topics, defaults, unified)\n",
                 "            seen = self._metadata.image\n"
-                "            async with self._writer.change() as image:\n"
+                "            async with self._writer.change_for_client() as image:\n"
                 "                results = self._plan_topics(seen, topics, defaults, unified)\n",
             ),
         ),
@@ -124,11 +124,11 @@ BUGS = (
         edits=(
             Edit(
                 CONFIGS,
-                "            async with self._writer.change(anywhere=True) as image:\n"
+                "            async with self._writer.change_for_client(anywhere=True) as image:\n"
                 "                planned = plan_alteration(image, ",
-                "            async with self._writer.change(anywhere=True) as seen:\n"
+                "            async with self._writer.change_for_client(anywhere=True) as seen:\n"
                 "                pass\n"
-                "            async with self._writer.change(anywhere=True) as image:\n"
+                "            async with self._writer.change_for_client(anywhere=True) as image:\n"
                 "                planned = plan_alteration(seen, ",
             ),
             Edit(CONFIGS, "if stored != image.config(planned.entity):", "if False:"),
