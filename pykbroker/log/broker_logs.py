@@ -26,7 +26,7 @@ from pykbroker.log.log_dir_owner import LOCK, LogDir, log_path
 from pykbroker.log.log_names import DELETE, STRAY, marked_path, parse_log_name
 from pykbroker.log.move_copy import Move
 from pykbroker.log.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
-from pykbroker.machine.files import Files, move_directory, waiting_for_others
+from pykbroker.machine.files import Files, move_directory
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 
@@ -257,6 +257,11 @@ class BrokerLogs:
         del self.unopened[key]
         return log
 
+    def close_failed(self, key: TopicPartition, error: OSError) -> None:
+        """The log counts as one that could not be opened, so that `create` recovers it."""
+        self._forget(key)
+        self.unopened[key] = error
+
     def _clear_way(self, path: str, topic_id: bytes | None) -> None:
         """What a failed deletion left of an earlier topic of the same name must not become the new one's data."""
         theirs = read_topic_id(self.files, path)
@@ -381,12 +386,8 @@ class BrokerLogs:
 
         Raises: OSError; then the log takes nothing more until it was opened anew: a crash would not recover all of it.
         """
-        try:
-            with waiting_for_others():
-                self.bound((log.topic, log.partition), log.log_end_offset)
-        except OSError as error:
-            log.failure = error
-            raise
+        with log.cutting():
+            self.bound((log.topic, log.partition), log.log_end_offset)
 
     def bound(self, key: TopicPartition, most: int) -> None:
         """No checkpoint says more of this log than that it reaches to `most`, and none that it was recovered."""

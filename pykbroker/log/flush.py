@@ -100,6 +100,9 @@ class FlushedLog:
         self.recovery_point = loaded.recovery_point
         self.cuts = 0
         self.failure: OSError | None = None
+        self.is_half_cut = (
+            False  # the failure is that of a cut, and the disk has lost nothing that it had taken
+        )
         self._abandoned = False
         self._bases = [segment.base_offset for segment in self.segments]
         self._active = self.segments[-1]

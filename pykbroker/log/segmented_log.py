@@ -137,16 +137,18 @@ class SegmentedLog(FlushedLog):
         if offset <= self._bases[0]:
             self.restart_at(offset)
             return
-        with self._all_or_failed():
+        with self.cutting():
             self._truncate_to(offset)
 
     @contextmanager
-    def _all_or_failed(self) -> Iterator[None]:
+    def cutting(self) -> Iterator[None]:
+        """Around each step of a cut: if it fails, the log takes nothing more until it is opened anew."""
         try:
             with waiting_for_others():
                 yield
         except OSError as error:
-            self.failure = error
+            if self.failure is None:
+                self.failure, self.is_half_cut = error, True
             raise
 
     def _truncate_to(self, offset: int) -> None:
@@ -164,18 +166,21 @@ class SegmentedLog(FlushedLog):
 
         Raises: OSError, as `truncate_to`.
         """
-        with self._all_or_failed():
+        with self.cutting():
             self._restart_at(offset)
 
     def _restart_at(self, offset: int) -> None:
         new = Segment(self.pool, self.path, offset, 0, self._limits, self._active.created_ms)
-        self._remove_segments(self.segments[::-1])
+        try:
+            self._remove_segments(self.segments[::-1])
+        finally:
+            if not self.segments:  # whatever fails, those who look at a log find a segment
+                self.segments.append(new)
+                self._bases.append(offset)
+                self._active = new
         for snapshot in list(self._snapshots):
             self._remove_snapshot(snapshot)
         new.create()
-        self.segments.append(new)
-        self._bases.append(offset)
-        self._active = new
         self.log_start_offset = offset
         self._cut_at(offset)
 

@@ -380,6 +380,18 @@ class Replicas:
             self._add(order)
         return not self._failed
 
+    def open_anew(self, partition: Partition) -> None:
+        """Recover the log of a follower that has failed in the middle of a cut, as a start would."""
+        name, index, error = partition.topic, partition.index, partition.log.failure
+        if error is None or partition.closed or partition.is_leader:
+            return
+        self._take_out(name, index)
+        self._log_dirs.close_failed((name, index), error)
+        state = PartitionImage(
+            index, partition.leader, partition.leader_epoch, partition.isr, partition.replicas
+        )
+        self._add(HoldReplica(name, partition.topic_id, state))
+
     def disk_is_back(self) -> None:
         """Logs can be used again that could not be."""
         self.retry_failed()
@@ -389,20 +401,25 @@ class Replicas:
         """Take the partition out of the broker and, if it is to go, its log off the disk."""
         failed = self._failed.pop((order.topic, order.index), None)
         resting = self._take_resting(order.topic, order.index)
-        partitions = self._topics.get(order.topic, {})
-        partition = partitions.pop(order.index, None)
-        if partition is not None:
-            partition.close()
-            self._follow_leader(partition)
-            if not partitions:
-                del self._topics[order.topic]
-                del self._by_id[partition.topic_id]
+        partition = self._take_out(order.topic, order.index)
         stopped = self._log_dirs.get(order.topic, order.index)  # by an earlier order, which left the log
         if order.deletes and (partition, failed, resting, stopped) != (None, None, None, None):
             self.logs.delete(order.topic, order.index)
         is_held = order.topic in self._topics or order.topic in self._resting
         if not is_held and not any(topic == order.topic for topic, _ in self._failed):
             self.settings.forget(order.topic)
+
+    def _take_out(self, topic: str, index: int) -> Partition | None:
+        """Closes the partition, if it is awake."""
+        partitions = self._topics.get(topic, {})
+        partition = partitions.pop(index, None)
+        if partition is not None:
+            partition.close()
+            self._follow_leader(partition)
+            if not partitions:
+                del self._topics[topic]
+                del self._by_id[partition.topic_id]
+        return partition
 
     def _stop_earlier(self, name: str) -> None:
         """Nobody has said that its logs are to be deleted: they are set aside when the new topic needs their place."""

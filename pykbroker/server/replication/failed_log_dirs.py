@@ -45,7 +45,9 @@ RETRY_S = 0.5
 
 
 class FailedLogDirs:
-    """partitions: all that this broker holds and that are awake. follow: has a partition followed, or not any more."""
+    """partitions: all that this broker holds and that are awake. follow: has a partition followed, or not any more.
+    open_anew: see `Replicas.open_anew`.
+    """
 
     def __init__(
         self,
@@ -55,7 +57,9 @@ class FailedLogDirs:
         follow: Callable[[Partition], object],
         files: Files,
         threads: Threads,
+        open_anew: Callable[[Partition], object] = lambda _: None,
     ) -> None:
+        self._open_anew = open_anew
         self._store = store
         self._broker_id = broker_id
         self._partitions = partitions
@@ -145,8 +149,13 @@ class FailedLogDirs:
                     await self._tell()
 
     def _curable(self) -> list[Partition]:
-        """Offline, with a log that can go on: one that was closed by an error is opened by the next start."""
-        return [each for each in self._partitions() if each.is_offline and each.log.failure is None]
+        """Offline, with a log that can go on: one whose fsync has failed is opened by the next start."""
+        offline = (each for each in self._partitions() if each.is_offline)
+        return [
+            each
+            for each in offline
+            if each.log.failure is None or (each.log.is_half_cut and not each.is_leader)
+        ]
 
     async def _tell(self) -> None:
         while True:
@@ -179,7 +188,10 @@ class FailedLogDirs:
                 self._full.discard(directory)
                 logger.warning("%s takes writes again", directory)
             for each in readable:
-                self._set_offline(each, False)
+                if each.log.failure is None:
+                    self._set_offline(each, False)
+                else:
+                    self._open_anew(each)
         return found
 
     async def _is_readable(self, partition: Partition) -> bool:

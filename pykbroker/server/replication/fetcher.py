@@ -274,6 +274,8 @@ class Fetcher:
             self._hold_up(key, partition, error)
 
     def _hold_up(self, key: TopicIdPartition, partition: Partition, error: Exception) -> None:
+        if error is partition.log.failure:  # a cut has failed
+            partition.note_storage_failure(error)
         last = self._held_up.get(key)
         pause_ms = self._rules.backoff_ms
         if isinstance(error, ApiError) and error.code in NOT_HEARD_YET:

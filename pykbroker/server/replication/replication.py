@@ -122,6 +122,7 @@ class Replication:
             self.fetchers.update,
             broker.world.files,
             broker.world.threads,
+            replicas.open_anew,
         )
         self._isr = IsrKeeper(
             lambda: list(replicas),

@@ -1,0 +1,25 @@
+"""A follower has to begin its log anew, and its disk takes no new file."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from tests.world.cluster import KEEPS_ALL, Cluster
+from tests.world.in_memory import on_cluster
+
+
+@on_cluster(KEEPS_ALL | {"log.flush.offset.checkpoint.interval.ms": "1000"}, within_s=600)
+async def test_the_broker_goes_on_and_follows_when_there_is_room(cluster: Cluster) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"1")
+    follower = cluster.others(await cluster.leader("t"))[0]
+    disk = cluster.host(follower).disk
+    disk.capacity = 0
+    with pytest.raises(OSError, match="No space"):
+        cluster.brokers[follower].replicas.partition("t", 0).log.restart_at(0)
+    await trio.sleep(3)
+    disk.capacity = None
+    await cluster.produce("t", b"2")
+    await cluster.until(lambda: cluster.brokers[follower].replicas.partition("t", 0).log_end_offset == 2, 300)
+    await cluster.until_in_sync("t")
