@@ -205,10 +205,10 @@ class MemoryHost:
 
         try:
             self.network.send(there, arrive)
-            while not answered:
-                if not near.is_open:  # this process is gone
-                    raise os_error(errno.ENETDOWN)
+            while near.is_open and not answered:
                 await near.wait_change()
+            if not near.is_open:  # this process is gone
+                raise os_error(errno.ENETDOWN)
             if not answered[0]:
                 raise os_error(errno.ECONNREFUSED)
         except BaseException:

@@ -9,6 +9,9 @@ from typing import Any
 
 import trio
 
+from pykbroker.core.cluster.topics import OFFSETS_TOPIC
+from pykbroker.core.cluster.znodes import broker_path
+from tests.simulation.committed import state_of
 from tests.simulation.histories import History, check, value_of
 from tests.simulation.patient import PAUSE_S, Patient
 from tests.simulation.scenes import Scene, Surprise
@@ -231,7 +234,7 @@ class Committer(Patient):
         """Whether anybody knows where the group stands. Raises: Surprise."""
         committed, unanswered = self._committed, set(self._unanswered)
         found = await monitor.committed()
-        if found is not None and found < committed and found not in unanswered:
+        if found is not None and found < committed and found not in unanswered and not monitor.was_misled():
             raise Surprise(f"{self.GROUP}: offset {committed} was committed, and {found} is there")
         return found is not None
 
@@ -248,6 +251,12 @@ class Monitor(Patient):
 
     def pause_s(self) -> float:
         return self._dice.choice((0.1, self._dice.uniform(0, LONGEST_PAUSE_S)))
+
+    def was_misled(self) -> bool:
+        """Whether the last answer was of a broker that is registered, and has yet to hear that another one leads."""
+        znodes = self._cluster.znodes.tree.nodes
+        is_registered = self._coordinator is not None and broker_path(self._coordinator) in znodes
+        return is_registered and state_of(self._cluster, (OFFSETS_TOPIC, 0))["leader"] != self._coordinator
 
     async def committed(self) -> int | None:
         """What the coordinator says, if it can."""

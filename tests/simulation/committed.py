@@ -72,6 +72,10 @@ class CommittedWatch:
                 place = each.topic_id, each.index
                 if places is None or place in places:
                     running.setdefault(place, {})[broker_id] = each
+        if (
+            places is None
+        ):  # it may be long until anybody has these again, and who lived meanwhile is forgotten
+            self._states = {place: state for place, state in self._states.items() if place in running}
         for place, replicas in running.items():
             known = self._latest.setdefault(place, {})
             known |= replicas

@@ -17,7 +17,7 @@ MOST_TROUBLES = 3
 SETTINGS: dict[str, dict[str, str]] = {
     "small segments": {
         "log.segment.bytes": "1000",
-        "offsets.topic.segment.bytes": "1000",
+        "offsets.topic.segment.bytes": "3000",
         "transaction.state.log.segment.bytes": "1000",
         "log.cleaner.backoff.ms": "1000",
         "log.cleaner.min.cleanable.ratio": "0.01",

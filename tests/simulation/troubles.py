@@ -15,7 +15,7 @@ from copy import copy
 import trio
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
-from pykbroker.core.cluster.znodes import broker_path
+from pykbroker.core.cluster.znodes import broker_path, delete_topic_path
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.sockets import MemoryTransport
@@ -172,6 +172,7 @@ class Troubles:
             f"{topic}-{index}"
             for topic, index, state in partition_states(self._cluster)
             if state["leader"] == gone and in_sync(self._cluster, state)
+            if delete_topic_path(topic) not in self._cluster.znodes.tree.nodes
         ]
 
     async def _kill_two(self, victim: int) -> None:
