@@ -51,7 +51,7 @@ def endings_heard(tell: Callable[[int], object]) -> Iterator[None]:
     handlers.append(handler)
     set_handler(handler, True)
     if os.environ.pop(ENDS_WITH_STDIN, None):
-        threading.Thread(target=hear_end_of_stdin, daemon=True).start()
+        threading.Thread(target=hear_end_of, args=(taken_stdin(),), daemon=True).start()
     told_of_stdin.append(tell)
     if stdin_has_ended.is_set():
         tell(0)
@@ -89,9 +89,21 @@ def end_hung_waits() -> None:
     set_handler(handler, True)
 
 
-def hear_end_of_stdin() -> None:
+def taken_stdin() -> int:
+    """A descriptor of its own for the standard input, which reads from nowhere from now on.
+
+    While a thread waits to read a pipe, whoever else asks anything of that pipe waits, too. Libraries ask what kind of file
+    the standard input is when they are loaded, and Python does at its end.
+    """
+    own, nowhere = os.dup(0), os.open(os.devnull, os.O_RDONLY)
+    os.dup2(nowhere, 0)
+    os.close(nowhere)
+    return own
+
+
+def hear_end_of(stdin: int) -> None:
     """Once in a process, whose broker may begin anew meanwhile."""
-    while os.read(0, 4096):
+    while os.read(stdin, 4096):
         pass
     stdin_has_ended.set()
     for tell in [*told_of_stdin]:

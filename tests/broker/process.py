@@ -131,7 +131,10 @@ class Serve:
 
     def wait(self) -> int:
         """The exit code."""
-        return self.process.wait(STOP_TIMEOUT_S)
+        code = self.process.wait(STOP_TIMEOUT_S)
+        if self.process.stdin is not None:
+            self.process.stdin.close()
+        return code
 
     def signal(self, number: int) -> int:
         """Send a signal and wait for the end; the exit code."""
@@ -145,9 +148,9 @@ class Serve:
 
     def kill(self) -> None:
         """SIGKILL, if it still runs. A cluster is asked to stop first, or else its brokers would stay behind."""
-        if self._process is None or self._process.poll() is not None:
+        if self._process is None:
             return
-        if self.command == "cluster":
+        if self.command == "cluster" and self._process.poll() is None:
             with suppress(subprocess.TimeoutExpired):
                 self.stop()
         self._process.kill()

@@ -4,11 +4,14 @@ of the broker does here what the system does.
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from pykbroker_conformance.harness.process import heard
 
 if sys.platform != "win32":
     pytest.skip("only Windows has such consoles", allow_module_level=True)
@@ -40,3 +43,20 @@ def test_the_console_ends_a_broker_in_order(tmp_path: Path, event: int, exit_cod
         broker.stdin.flush()
         assert broker.wait() == exit_code
     assert (tmp_path / "log" / ".kafka_cleanshutdown").exists()
+
+
+def test_a_start_that_fails_ends_while_its_standard_input_is_open(tmp_path: Path) -> None:
+    """As the brokers of `pykbroker cluster` have it."""
+    command = [
+        sys.executable,
+        "-m",
+        "pykbroker",
+        "serve",
+        "--listen",
+        "127.0.0.1:0",
+        "--data-dir",
+        str(tmp_path),
+    ]
+    command += ["--zookeeper", "127.0.0.1:1", "--set", "zookeeper.connection.timeout.ms=500"]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL, **heard(os.environ)) as broker:
+        assert broker.wait() == 75
