@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import re
 import socket
-import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from http.client import LineTooLong
@@ -31,7 +30,6 @@ NOT_ASCII = re.compile(rb"[\x80-\xff]")
 DECIMAL, HEXADECIMAL = "0123456789", "0123456789abcdef"
 MOST_CONNECTIONS = 100
 SILENCE_S = 30.0  # after which a connection is closed
-END_S = 1.0  # in which the thread of a connection that was ended is over
 
 
 class HttpRefusal(Exception):
@@ -50,7 +48,9 @@ class WebServer(ThreadingHTTPServer):
         self.socket.close()
         self.socket = port.listener
         self._port = port
-        self._room = threading.BoundedSemaphore(self.most_connections)
+        self._served: set[Any] = set()
+        self._ended: set[Any] = set()
+        """Their threads have yet to notice that. On Windows they do when the client closes, or after SILENCE_S."""
         self.idle: dict[Any, bool] = {}
         """Connections that wait for a request or the rest of one, the first since the longest time."""
 
@@ -60,21 +60,24 @@ class WebServer(ThreadingHTTPServer):
             self.handle_request()
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        if self._room.acquire(blocking=False) or (self._end_idle() and self._room.acquire(timeout=END_S)):
+        if len(self._served) < self.most_connections or self._end_idle():
+            self._served.add(request)
             self.idle[request] = True
             try:
                 OwnThread(target=self.process_request_thread, args=(request, client_address)).start()
             except RuntimeError:  # the system gives no more threads now
-                self.idle.pop(request, None)
-                self._room.release()
+                self._forget(request)
                 raise
         else:
             self.shutdown_request(request)
 
     def _end_idle(self) -> bool:
         """Clients keep connections that they may never use again, or begin what they never end, and others are to get in."""
-        for connection in list(self.idle):
+        self._ended = {each for each in self._ended if each.fileno() >= 0}
+        for connection in list(self.idle) if len(self._ended) < self.most_connections else ():
             if self.idle.pop(connection, False):
+                self._served.discard(connection)
+                self._ended.add(connection)
                 with suppress(OSError):
                     connection.shutdown(socket.SHUT_RDWR)
                 return True
@@ -84,8 +87,11 @@ class WebServer(ThreadingHTTPServer):
         try:
             super().process_request_thread(request, client_address)
         finally:
-            self.idle.pop(request, None)
-            self._room.release()
+            self._forget(request)
+
+    def _forget(self, connection: Any) -> None:
+        self.idle.pop(connection, None)
+        self._served.discard(connection)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         logger.debug("a connection was lost", exc_info=True)
