@@ -4,7 +4,7 @@ A task costs nothing while nothing happens on its socket. Nobody tells it that a
 (`FULL`): only then it waits until the socket takes more.
 
 What is left unread, as on a connection whose request is waited for, would be announced again and again. So the task looks
-at it after pauses, which become longer.
+at it after pauses, which become longer. Once the end of its stream was told, nothing more can come, and the task rests.
 """
 
 from __future__ import annotations
@@ -68,7 +68,8 @@ class TaskPoller:
         self._new.send_nowait((fd, each))
 
     def remove(self, fd: int) -> None:
-        if self._watched.pop(fd, None) is not None:
+        if (each := self._watched.pop(fd, None)) is not None:
+            each.waiting.cancel()
             del FULL[fd]
             trio.lowlevel.notify_closing(fd)
 
@@ -89,11 +90,14 @@ class TaskPoller:
         while self._watched.get(fd) is each:
             with suppress(trio.ClosedResourceError):
                 await each.wait(fd, pause_s)
-            has_more = True
+            has_more, has_ended = True, False
             while has_more and self._watched.get(fd) is each:
                 each.has_news = each.is_full = False
-                has_more = called(each.on_ready, readiness(fd).has_ended)
+                has_ended = readiness(fd).has_ended
+                has_more = called(each.on_ready, has_ended)
                 await trio.lowlevel.checkpoint()
-            if self._watched.get(fd) is each:
+            if has_ended:
+                pause_s = math.inf
+            elif self._watched.get(fd) is each:
                 is_left = readiness(fd).to_read
                 pause_s = min(max(2 * pause_s, SHORTEST_PAUSE_S), LONGEST_PAUSE_S) if is_left else 0.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import socket
 import sys
 from collections.abc import Callable, Iterator
@@ -155,6 +156,7 @@ async def test_again_calls_once_more(
 
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])
+@pytest.mark.skipif(sys.platform == "win32", reason="Wine tells of no end behind bytes that are unread")
 async def test_who_is_ready_is_called_and_told_of_the_end(
     make: Callable[[], Poller], pair: tuple[socket.socket, socket.socket]
 ) -> None:
@@ -173,6 +175,10 @@ async def test_who_is_ready_is_called_and_told_of_the_end(
         assert not told[True].is_set()
         pair[1].close()
         await told[True].wait()
+        await trio.testing.wait_all_tasks_blocked()
+        assert trio.lowlevel.current_statistics().seconds_to_next_deadline == math.inf, (
+            "it is looked at again"
+        )
         poller.remove(pair[0].fileno())
         nursery.cancel_scope.cancel()
 
