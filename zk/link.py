@@ -468,6 +468,8 @@ def _reason(error: BaseException) -> str:
     cause = error.__cause__ or error
     while isinstance(cause, BaseExceptionGroup):  # one for each address of a name
         cause = cause.exceptions[0]
+    if isinstance(cause, ConnectionRefusedError):
+        return "Connection refused"  # where Windows is asked for the text, it is "Unknown error"
     text = getattr(cause, "strerror", None) or str(cause) or HUNG_UP
     return str(text).rpartition("): ")[2]  # Trio puts the address in front
 

@@ -76,7 +76,9 @@ def _unescape(text: str) -> str:
             if char == "u":
                 digits = text[position : position + 4]
                 if len(digits) < 4 or any(digit not in "0123456789abcdefABCDEF" for digit in digits):
-                    raise ValueError(f"malformed \\u{digits}: four hexadecimal digits must follow")
+                    raise ValueError(
+                        f"malformed \\u{digits}: four hexadecimal digits must follow; in a path write / or each \\ twice"
+                    )
                 char = chr(int(digits, 16))
                 position += 4
             else:

@@ -3,7 +3,7 @@
     world = MemoryWorld(seed=7)
 
     async def main() -> None:
-        broker = Broker(config, of_data_dir("/data"), world.host("b0").world)
+        broker = Broker(config, DataPaths(("/data/log",), "/data/zk"), world.host("b0").world)
         ...
 
     world.run(main)

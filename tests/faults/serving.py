@@ -11,13 +11,12 @@ from pykbroker.api.client_rights import ClientRights
 from pykbroker.api.gate import guard
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.paths import of_data_dir
 from pykbroker.testing.broker import SETTINGS
 from pykbroker.testing.client import Client
 from pykbroker.testing.faults import Faults
 from pykbroker.testing.requests import Requests
 from pykbroker.testing.world import MemoryWorld
-from tests.world.one_broker import create
+from tests.world.one_broker import PATHS, create
 from wire.messages.fetch import FetchPartition, FetchTopic
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
@@ -79,7 +78,7 @@ def serve(
     around = [served.faults.around]
     if rights is not None:
         around.append(guard(rights))
-    broker = served.broker = Broker(config, of_data_dir("/data"), host.world, around=around)
+    broker = served.broker = Broker(config, PATHS, host.world, around=around)
 
     async def run() -> None:
         ready = trio.Event()

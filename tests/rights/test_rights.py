@@ -18,13 +18,13 @@ from pykbroker.api.context import Context
 from pykbroker.api.served_versions import APIS
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.paths import of_data_dir
 from pykbroker.core.security.principals import Principal
 from pykbroker.testing.broker import SETTINGS
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
 from tests.rights import matrix
 from tests.rights.matrix import ADMIN, Results, by_user, collect
+from tests.world.one_broker import PATHS
 
 ROOT = Path(__file__).parents[2]
 NEWEST, WITH_ZOOKEEPER = "4.4.0", "3.9.2"
@@ -78,7 +78,7 @@ def answers(asked: Callable[[str], set[int]]) -> Results:
     """Of a fresh broker."""
     world = MemoryWorld()
     config = BrokerConfig(SETTINGS | AUTHORIZER)
-    broker = Broker(config, of_data_dir("/data"), world.host("b").world, around=[named])
+    broker = Broker(config, PATHS, world.host("b").world, around=[named])
     results: Results = {}
 
     async def main() -> None:

@@ -48,6 +48,7 @@ FetchRequest.build(12, PartitionData())
 
 
 def test_a_type_checker_finds_what_is_no_field_and_what_does_not_fit_one(tmp_path: Path) -> None:
+    pytest.importorskip("mypy", reason="the Python of Windows in Wine has no type checker")
     options = ("--config-file=", f"--cache-dir={tmp_path}", "--follow-imports=silent", "-c", RIGHT + WRONG)
     found = subprocess.run([sys.executable, "-m", "mypy", *options], cwd=ROOT, capture_output=True, text=True)
     lines = [int(line.split(":")[1]) for line in found.stdout.splitlines() if ": error: " in line]
