@@ -23,18 +23,21 @@ A broker that is alone counts no runs. If it has several directories it notes th
 missing when one is not given any more.
 
 A copy that was taken during the latest run has its number, and may lack what came later. So the note says in which directory
-it was written, too. A log that a checkpoint names and nobody finds was removed by hand.
+it was written, too. A log that a checkpoint names and nobody finds was removed by hand. A stop that is not clean leaves
+logs that no checkpoint names yet: of those that the broker is to have and has not, nobody knows whether they were ever made.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from pykbroker.config.properties import parse_properties
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.log_dir_owner import LogDir, start_errors
 from pykbroker.log.log_names import FUTURE, parse_log_name
+from pykbroker.log.segment import LOG_SUFFIX
 from pykbroker.machine.files import Files
 from pykbroker.partition_ids import TopicPartition
 
@@ -59,7 +62,7 @@ class RunComparison(NamedTuple):
     """The logs on the disk of a broker that misses some.
 
     whole: as it left them. older: those in older directories, with the number of the run that these are from. missing: logs
-    that were removed, if no more than these can be missing; None: any.
+    that were removed, where others that are not here may never have been; None: all that are not here are lost.
     """
 
     whole: frozenset[TopicPartition]
@@ -146,30 +149,45 @@ def begin_run(files: Files, directories: list[LogDir], last: LastRun, lives_on: 
     return LastRun(run, len(directories)), life
 
 
-def look(files: Files, directories: list[LogDir], last: LastRun) -> RunComparison | None:
+def look(
+    files: Files, directories: list[LogDir], last: LastRun, was_killed: bool = False
+) -> RunComparison | None:
     """What is here, if something may be missing; None if all is as the last run left it. Before `LogDirs.identify`.
 
-    Raises: OSError.
+    was_killed: the last run has not ended cleanly, and its logs live on. Raises: OSError.
     """
     whole: set[TopicPartition] = set()
     older: dict[TopicPartition, int] = {}
     noted: set[TopicPartition] = set()
     for each in directories:
         run = read_run(files, each.path)
-        names = [name for name, is_directory in files.listdir(each.path) if is_directory]
-        # A copy that is alone is the log, when its move was cut short (move_switch.py).
-        names += [name.rpartition(".")[0] for name in names if name.endswith(FUTURE)]
-        logs = {key for key in map(parse_log_name, names) if key is not None}
+        logs = _logs_in(files, each.path)
         if NONE < run < last.run:
             older |= dict.fromkeys(logs, run)
             continue
-        whole |= logs
-        try:
+        with suppress(ValueError):
             noted |= read_offsets(files, each.path, RECOVERY_POINTS).keys()
-        except ValueError:
-            continue
+        whole |= {key for key, path in logs.items() if not was_killed or _has_segment(files, path)}
     is_same = len(directories) >= last.directories and not any(each.is_new for each in directories)
     removed = frozenset(noted - whole)
-    if is_same and not older and not removed:
+    if is_same and not older and not removed and not was_killed:
         return None
     return RunComparison(frozenset(whole), older, removed if is_same and not older else None)
+
+
+def _logs_in(files: Files, directory: str) -> dict[TopicPartition, str]:
+    """With their paths. A copy that is alone is the log, when its move was cut short (move_switch.py). Raises: OSError."""
+    logs: dict[TopicPartition, str] = {}
+    for name, is_directory in files.listdir(directory):
+        key = parse_log_name(name.rpartition(".")[0] if name.endswith(FUTURE) else name)
+        if is_directory and key is not None and not (key in logs and name.endswith(FUTURE)):
+            logs[key] = f"{directory}/{name}"
+    return logs
+
+
+def _has_segment(files: Files, path: str) -> bool:
+    """Each log has one from its beginning."""
+    try:
+        return any(name.endswith(LOG_SUFFIX) for name, _ in files.listdir(path))
+    except OSError:  # whoever opens it tells of that
+        return True

@@ -12,12 +12,15 @@ notes whose logs are lost, in a field of ours, until somebody leads. There are t
     the disk comes back        its run was the last before the loss, and nobody has led since: its log is the one in sync
     an unclean election        takes a replica whose log is not lost, if there is one
     all replicas have lost it  then there is nothing to wait for: the one that has most leads (log_comparison.py)
+
+A log that is missing may also never have been made: its broker was killed just then, and perhaps all of them were. Such a
+broker stays in the ISR, and strikes only the life of that one log. So others lead if they can, or logs are compared.
 """
 
 from __future__ import annotations
 
-from pykbroker.core.cluster.image import NO_LEADER, NOTHING, PartitionImage
-from pykbroker.core.controller.leader_election import Lives, whole_replicas, without_leader
+from pykbroker.core.cluster.image import NO_LEADER, NOTHING, Eligible, PartitionImage
+from pykbroker.core.controller.leader_election import LOST_LIFE, Lives, whole_replicas, without_leader
 
 
 def was_led(partition: PartitionImage) -> bool:
@@ -31,10 +34,8 @@ def without_log(partition: PartitionImage, broker_id: int, run: int, lives: Live
     """
     if partition.replicas == (broker_id,) or not was_led(partition):
         return partition  # nobody else could lead; or there was nothing to lose
-    isr, eligible = tuple(each for each in partition.isr if each != broker_id), partition.eligible
-    if eligible is not None and broker_id in eligible.lives:  # its other logs may live on
-        left = {each: life for each, life in eligible.lives.items() if each != broker_id}
-        eligible = eligible._replace(lives=left) if left else None
+    isr = tuple(each for each in partition.isr if each != broker_id)
+    eligible = _not_eligible(partition.eligible, broker_id)
     if partition.leader in whole_replicas(partition, lives):  # it knows who keeps up
         if (isr, eligible) == (partition.isr, partition.eligible):
             return partition
@@ -45,6 +46,23 @@ def without_log(partition: PartitionImage, broker_id: int, run: int, lives: Live
     if (isr, lost, eligible) == (partition.isr, partition.lost, partition.eligible):
         return partition
     return without_leader(partition, isr)._replace(lost=lost, eligible=eligible)
+
+
+def without_life(partition: PartitionImage, broker_id: int) -> PartitionImage:
+    """The partition when the broker has no log of it, and may never have had one; the same object if nothing changes."""
+    eligible = _not_eligible(partition.eligible, broker_id)
+    whole = {each: LOST_LIFE if each == broker_id else life for each, life in partition.whole.items()}
+    if partition.replicas == (broker_id,) or (whole, eligible) == (partition.whole, partition.eligible):
+        return partition
+    return partition._replace(whole=whole, eligible=eligible, partition_epoch=partition.partition_epoch + 1)
+
+
+def _not_eligible(eligible: Eligible | None, broker_id: int) -> Eligible | None:
+    """Without that broker, whose other logs may live on."""
+    if eligible is None or broker_id not in eligible.lives:
+        return eligible
+    left = {each: life for each, life in eligible.lives.items() if each != broker_id}
+    return eligible._replace(lives=left) if left else None
 
 
 def with_former_log(partition: PartitionImage, broker_id: int, run: int) -> PartitionImage:

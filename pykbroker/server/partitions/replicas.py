@@ -99,6 +99,7 @@ class Replicas:
         self.fetchers: Fetchers | None = None  # None: this broker follows nobody
         self.failed_log_dirs: FailedLogDirs | None = None  # None: nobody else could lead
         self.has_doubtful_log = trio.Event()  # of a log that others have, too
+        self.has_new_log = trio.Event()  # the same
         self.rules = ReplicaRules(
             config.integer("replica.lag.time.max.ms"),
             config.text("replica.selector.class") == RACK_AWARE,
@@ -287,6 +288,8 @@ class Replicas:
                 )
                 self.has_doubtful_log.set()
                 image = not_leading(image, self._broker_id)
+        if len(image.replicas) > 1 and self._log_dirs.is_new(key):
+            self.has_new_log.set()
         partition.set_high_watermark(self._log_dirs.high_watermark(key))
         partitions = self._topics.setdefault(name, {})
         self._by_id[topic_id] = partitions

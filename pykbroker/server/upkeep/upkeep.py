@@ -8,7 +8,7 @@ thread. (Kafka: LogManager.scala)
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
+NAMED_AFTER_S = 5.0  # a new log by the checkpoints
 FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # pauses before a log that could not be opened is tried again
 
 
@@ -63,10 +64,8 @@ class Upkeep:
     async def run(self) -> None:
         """Runs until it is cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._every, "log.flush.offset.checkpoint.interval.ms", self.checkpoint)
-            nursery.start_soon(
-                self._every, "producer.id.expiration.check.interval.ms", self._expire_producers
-            )
+            nursery.start_soon(self._write_checkpoints)
+            nursery.start_soon(self._expire_producers)
             nursery.start_soon(self._flush_by_time)
             nursery.start_soon(self._purge_deleted)
             nursery.start_soon(self._renew_settings)
@@ -76,10 +75,15 @@ class Upkeep:
             nursery.start_soon(self._delete_old)
             nursery.start_soon(self._compact)
 
-    async def _every(self, setting: str, action: Callable[[], Awaitable[None]]) -> None:
+    async def _write_checkpoints(self) -> None:
+        """Sooner for a new log: when it is gone, only a checkpoint shows that it is lost (log/replaced_disks.py)."""
         while True:
-            await pause(self._config().integer(setting))
-            await action()
+            interval_ms = self._config().integer("log.flush.offset.checkpoint.interval.ms")
+            with trio.move_on_after(at_least_shortest(interval_ms)):
+                await self._replicas.has_new_log.wait()
+                await trio.sleep(NAMED_AFTER_S)
+            self._replicas.has_new_log = trio.Event()
+            await self.checkpoint()
 
     async def checkpoint(self) -> None:
         """Flush logs that have rolled a segment, then write from where recovery starts, if that is not what is written."""
@@ -117,11 +121,13 @@ class Upkeep:
                 await replicas.settings.flush_times_changed.wait()
 
     async def _expire_producers(self) -> None:
-        now_ms = self._clock.now_ms() - self._jumps.ahead_ms()
-        longest_ms = self._config().integer("producer.id.expiration.ms")
-        for partition in list(self._replicas):
-            if partition.log.producers.remove_expired(now_ms, longest_ms):
-                await trio.lowlevel.checkpoint()
+        while True:
+            await pause(self._config().integer("producer.id.expiration.check.interval.ms"))
+            now_ms = self._clock.now_ms() - self._jumps.ahead_ms()
+            longest_ms = self._config().integer("producer.id.expiration.ms")
+            for partition in list(self._replicas):
+                if partition.log.producers.remove_expired(now_ms, longest_ms):
+                    await trio.lowlevel.checkpoint()
 
     async def _purge_deleted(self) -> None:
         while True:

@@ -2,7 +2,7 @@
 
 Once it is registered any controller may elect it. What it decides stands in core/controller/partitions_without_logs.py, how
 it knows what is missing in log/replaced_disks.py. A start that finds all as it was pays one write to the znodes, and one to
-each log directory.
+each log directory. After a stop that was not clean it also reads the znode of each topic.
 """
 
 from __future__ import annotations
@@ -14,7 +14,12 @@ from typing import NamedTuple
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage
 from pykbroker.core.controller.leader_election import lives_of
-from pykbroker.core.controller.partitions_without_logs import was_led, with_former_log, without_log
+from pykbroker.core.controller.partitions_without_logs import (
+    was_led,
+    with_former_log,
+    without_life,
+    without_log,
+)
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log import replaced_disks
 from pykbroker.log.log_dir_owner import FailedLogDir, start_errors
@@ -63,7 +68,7 @@ async def begin_run(
     files, dirs = log_dirs.files, log_dirs.dirs
     with start_errors(dirs[0].path):
         lives_on = replaced_disks.live_on(files, dirs, died)
-        found = replaced_disks.look(files, dirs, last)
+        found = replaced_disks.look(files, dirs, last, died and lives_on and is_shared)
     if found is not None:
         await Leaving(store, broker_id, last.run, found, registered, log_dirs.failed).run()
     if not is_shared:
@@ -143,8 +148,6 @@ class Leaving:
 
     async def _leave(self) -> None:
         names = await children(self._store, znodes.BROKER_TOPICS)
-        if self._found.missing is not None:
-            names = sorted({topic for topic, _ in self._found.missing}.intersection(names))
         if not names:
             return
         live = await self._registered()
@@ -185,6 +188,8 @@ class Leaving:
         self, topic: str, partition: PartitionImage, live: Mapping[int, BrokerImage]
     ) -> PartitionImage:
         key = topic, partition.index
+        if self._found.missing is not None and key not in self._found.missing:
+            return without_life(partition, self._broker_id)
         older = self._found.older.get(key)
         if older is not None:
             found = with_former_log(partition, self._broker_id, older)

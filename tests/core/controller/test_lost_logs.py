@@ -5,8 +5,8 @@ from __future__ import annotations
 from pykbroker.core.cluster.image import Eligible, PartitionImage
 from pykbroker.core.controller.broker_changes import elected
 from pykbroker.core.controller.eligible_leaders import electable
-from pykbroker.core.controller.leader_election import elect_leader
-from pykbroker.core.controller.partitions_without_logs import with_former_log, without_log
+from pykbroker.core.controller.leader_election import awaits_comparison, elect_leader
+from pykbroker.core.controller.partitions_without_logs import with_former_log, without_life, without_log
 
 PARTITION = PartitionImage(0, 1, 5, (1, 2), (1, 2, 3), partition_epoch=9, whole={1: 1, 2: 1})
 
@@ -38,6 +38,14 @@ def test_who_has_lost_one_log_may_not_lead_it_though_the_others_live_on() -> Non
         assert now.partition_epoch == alone.partition_epoch + 1
         assert electable(now, lives, 0) == (3,)
         assert electable(without_log(now, 3, 7, there), lives, 0) == ()
+
+
+def test_logs_that_may_never_have_been_made_are_compared() -> None:
+    lives = {1: 1, 2: 1}
+    one = without_life(PARTITION, 1)
+    assert without_life(one, 1) is one
+    assert elect_leader(one, lives).leader == 2
+    assert awaits_comparison(elect_leader(without_life(one, 2), lives), lives)
 
 
 def test_the_last_in_sync_leaves_nobody() -> None:

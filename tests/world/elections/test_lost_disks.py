@@ -164,6 +164,30 @@ async def test_a_log_that_was_removed_by_hand(cluster: Cluster) -> None:
     assert await cluster.values("t") == VALUES
 
 
+@pytest.mark.parametrize("removed", ["/t-0/", "/t-0/0"])
+@pytest.mark.parametrize("victim", [0, 1, 2])
+@pytest.mark.parametrize(("age_s", "away_s"), [(0, 10), (10, 100)])
+@on_cluster()
+async def test_a_young_log_that_was_removed(
+    cluster: Cluster, victim: int, removed: str, age_s: float, away_s: float
+) -> None:
+    """Its whole directory, or the segments in it. away_s: of the other brokers."""
+    await filled(cluster)
+    await trio.sleep(age_s)
+    cluster.kill_all()
+    disk = cluster.host(victim).disk
+    for path in [each for each in disk.contents() if removed in each]:
+        disk.unlink(path)
+    if removed.endswith("/"):
+        disk.rmdir("/data/log/t-0")
+    await cluster.start(victim)
+    await trio.sleep(away_s)
+    await cluster.start(*{0, 1, 2} - {victim})
+    await cluster.until(lambda: cluster.partition("t").leader >= 0)
+    await cluster.until_in_sync("t")
+    assert await cluster.values("t") == VALUES
+
+
 async def one_has_all(cluster: Cluster) -> int:
     """It is killed, and the others have the first record alone."""
     await cluster.create("t")
