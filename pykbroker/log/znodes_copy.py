@@ -52,8 +52,8 @@ class ZnodesCopy(NamedTuple):
     servers: str = ""
 
 
-def write(files: Files, directories: Iterable[str], copy: ZnodesCopy) -> None:
-    """Raises: OSError."""
+def write(files: Files, directories: Iterable[str], copy: ZnodesCopy) -> int:
+    """Returns its size in bytes. Raises: OSError."""
     number, kind, losses = copy.count
     noted = dict(copy.znodes)
     if copy.servers:
@@ -63,6 +63,7 @@ def write(files: Files, directories: Iterable[str], copy: ZnodesCopy) -> None:
     data = f"{VERSION} {kind} {number} {losses} {crc32(rest)}\n".encode() + rest
     for directory in directories:
         files.atomic_write(f"{directory}/{NAME}", data)
+    return len(data)
 
 
 def noted_count(files: Files, directories: Iterable[str]) -> Count:

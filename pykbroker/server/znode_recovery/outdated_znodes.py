@@ -1,7 +1,7 @@
 """What a broker remembers of the znodes beside its logs, and what it does when they know less.
 
-The copy of log/znodes_copy.py is written a second after a change, and at a clean stop; a broker spends one hundredth of its
-time on it at most. Where only ISRs have changed, as they do all the time in a cluster, it follows within a minute.
+The copy of log/znodes_copy.py is written a second after a change, and at a clean stop; the larger it is, the longer the
+pause before the next one. Where only ISRs have changed, as they do all the time in a cluster, it follows within a minute.
 A start compares it with the znodes, and has the logs speak (restore_from_logs.py) if these are the older ones. So does a
 broker whose connection comes back: a copy may know its session, too, which then goes on as if nothing had happened.
 """
@@ -38,7 +38,8 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 SOON_S, PAUSE_S = 1.0, 60.0  # after a change, and between two writes at most
-SHARE = 0.01  # of its time, where the broker is alone
+# The pause goes by the size of the copy, and not by how long it took: a disk or a server that was slow once says nothing.
+BYTES_PER_S = 20_000
 LONGEST_END_S = 5.0  # of a stop, where the store is slow
 
 
@@ -85,6 +86,7 @@ class OutdatedZnodesCheck:
         self._threads = threads
         self._session_timeout_s = session_timeout_ms / 1000
         self._written: ClusterImage | None = None
+        self._written_bytes = 0
         self._written_acls = 0  # changes of them until then
         self._turn = trio.Lock()  # of who writes: a stop may come while the last note is under way
         self._session: int | None = None  # of the last connection
@@ -266,10 +268,9 @@ class OutdatedZnodesCheck:
         """Until cancelled."""
         while True:
             await trio.sleep(SOON_S)
-            began = trio.current_time()
             is_noted = await self.note()
             ended = trio.current_time()
-            await trio.sleep(min(PAUSE_S, (ended - began) / SHARE) if is_noted else PAUSE_S)
+            await trio.sleep(min(PAUSE_S, self._written_bytes / BYTES_PER_S) if is_noted else PAUSE_S)
             if self._store.is_shared:
                 with trio.move_on_at(ended + PAUSE_S):
                     while not self._has_news():
@@ -367,11 +368,11 @@ class OutdatedZnodesCheck:
     async def _write(self, known: ClusterImage | Mapping[str, bytes]) -> bool:
         """Whether it was possible."""
 
-        def write() -> None:
+        def write() -> int:
             found = known
             if isinstance(found, ClusterImage):
                 found = znodes_of(found) | (self._acls() or {})
-            znodes_copy.write(
+            return znodes_copy.write(
                 self._log_dirs.files, self._log_dirs.paths, ZnodesCopy(count, found, self._store.servers)
             )
 
@@ -379,7 +380,7 @@ class OutdatedZnodesCheck:
             async with self._turn:
                 progress, _ = await restore_progress.find(self._store.store)
                 count = (await self._store.next_count())._replace(losses=progress.losses)
-                await self._threads.run(write)
+                self._written_bytes = await self._threads.run(write)
         except (OSError, ZkError) as error:
             logger.warning("what the znodes say cannot be noted beside the logs: %s", error)
             return False

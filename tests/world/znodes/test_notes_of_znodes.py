@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import trio
 
+from pykbroker.core.cluster.znodes import topic_path
+from pykbroker.log import znodes_copy
 from pykbroker.testing.client import Client
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import Cluster
@@ -51,3 +53,19 @@ async def test_a_broker_that_serves_its_znodes_does_not_take_them_for_older_ones
             await create(client, topic)
             await trio.sleep(100)
         assert broker.registration.last_epoch == registered
+
+
+@on_cluster(brokers=1)
+async def test_a_note_that_took_long_does_not_put_off_the_next_one(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def slowly(work: Callable[..., Any], *arguments: Any, limiter: Any = None) -> Any:
+        await trio.sleep(1)
+        return work(*arguments)
+
+    broker = cluster.brokers[0]
+    monkeypatch.setattr(broker.world.threads, "run", slowly)
+    for topic in ("t", "u", "v"):
+        await cluster.create(topic, replicas=1)
+        await trio.sleep(10)
+        assert topic_path(topic) in znodes_copy.read(broker.log_dirs.files, broker.log_dirs.paths).znodes
