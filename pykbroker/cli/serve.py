@@ -157,11 +157,16 @@ def exit_code_of(command: Callable[[], int]) -> int:
     """Runs a command, and tells in one line on stderr why it could not start."""
     try:
         return command()
-    except StartError as error:
+    except* KeyboardInterrupt:  # both may come in the group of a nursery
+        exit_code = INTERRUPTED
+    except* StartError as group:
         from pykbroker.cli.terminal_text import on_one_line
         from pykbroker.program_log import tell
 
+        error: BaseException = group
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        assert isinstance(error, StartError)
         tell(sys.stderr, f"pykbroker: {on_one_line(str(error))}")
-        return error.exit_code
-    except KeyboardInterrupt:
-        return INTERRUPTED
+        exit_code = error.exit_code
+    return exit_code

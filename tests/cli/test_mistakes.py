@@ -8,7 +8,11 @@ from __future__ import annotations
 
 import shlex
 
+import pytest
+
+from pykbroker.cli.serve import INTERRUPTED, exit_code_of
 from pykbroker.client.failure import no_answer
+from pykbroker.errors import ExitCode, StartError
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -96,3 +100,17 @@ def test_what_a_broker_refuses(run: Run, broker: Broker) -> None:
 def test_zookeeper_is_no_broker() -> None:
     said = str(no_answer(ConnectionResetError("closed"), "127.0.0.1:2181", "PLAINTEXT", is_first=True))
     assert said == "127.0.0.1:2181: closed; 2181 is ZooKeeper's port, and brokers usually have 9092"
+
+
+def test_an_error_or_ctrl_c_in_a_nursery_ends_a_command_as_elsewhere(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    def ends_with(error: BaseException) -> int:
+        def command() -> int:
+            raise BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])
+
+        return exit_code_of(command)
+
+    assert ends_with(KeyboardInterrupt()) == INTERRUPTED
+    assert ends_with(StartError("no server took us", ExitCode.TEMPFAIL)) == ExitCode.TEMPFAIL
+    assert capsys.readouterr().err == "pykbroker: no server took us\n"
