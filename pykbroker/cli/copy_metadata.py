@@ -40,7 +40,6 @@ PATIENCE_S = 30.0  # with servers that do not answer
 SESSION_MS = 30_000
 BATCH = 200  # znodes in one transaction
 BATCH_BYTES = 256 * 1024
-BEGUN = "/pykbroker_copy_metadata"  # the names below the root that a copy has begun to make
 OWN = "zookeeper"  # below the root: what each server has of itself
 TOLD = (znodes.CONFIG_CHANGES, znodes.ISR_CHANGES, znodes.LOG_DIR_EVENTS, "/kafka-acl-changes")
 """What is below these was told to brokers that ran. Servers that number new ones from 0 must not find any."""
@@ -194,7 +193,7 @@ async def _read_below(client: ClientStore, path: str, nodes: dict[str, Node]) ->
     ever = (stat.cversion + stat.num_children) // 2
     nodes[path] = Node(data, acl, *stat[:5], ever, stat.aversion, stat.ephemeral_owner, stat.pzxid)
     for name in names:
-        if path != "/" or name not in (OWN, BEGUN[1:]):
+        if path != "/" or name not in (OWN, znodes.COPY_BEGUN[1:]):
             await _read_below(client, f"{path.rstrip('/')}/{name}", nodes)
 
 
@@ -211,18 +210,21 @@ async def _write_servers(servers: str, picture: Snapshot, world: World, config: 
         await client.make_chroot()
         tops = {path.split("/")[1] for path in nodes}
         there = {*(await client.children("/"))[0]}
-        if BEGUN[1:] in there:  # an earlier copy was interrupted
-            for name in ((await client.get(BEGUN))[0] or b"").decode().split():
+        if znodes.COPY_BEGUN[1:] in there and await client.exists(znodes.CLUSTER_ID) is None:
+            # An earlier copy was interrupted, and no broker of Apache Kafka has begun a cluster in its part.
+            for name in ((await client.get(znodes.COPY_BEGUN))[0] or b"").decode().split():
                 await _delete(client, f"/{name}")
         elif found := sorted(tops & there):
             raise _refuse(
                 servers, f"/{found[0]} is there already. Give another chroot, or delete what is there"
             )
         else:
-            await client.create(BEGUN, " ".join(sorted(tops)).encode())
+            await client.create(znodes.COPY_BEGUN, " ".join(sorted(tops)).encode())
         for steps in _batches(nodes):
             await client.multi(steps)
-        await client.multi([Create(znodes.CLUSTER_ID, nodes[znodes.CLUSTER_ID].data), Delete(BEGUN)])
+        await client.multi(
+            [Create(znodes.CLUSTER_ID, nodes[znodes.CLUSTER_ID].data), Delete(znodes.COPY_BEGUN)]
+        )
 
 
 async def _delete(client: ClientStore, path: str) -> None:

@@ -11,6 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.cli.cluster.running import known_cluster_id
+from pykbroker.log.checkpoints import format_meta_properties
+from pykbroker.testing.disk import MemoryDisk
 from pykbroker_conformance.harness.process import ask_to_end
 from tests.broker.client import Client, batch
 from tests.broker.process import Serve, eventually
@@ -86,6 +89,13 @@ def test_a_killed_broker_is_stood_in_for_and_started_again(tmp_path: Path) -> No
             assert not any(map(listens, brokers))
     finally:
         cluster.kill()
+
+
+def test_an_empty_broker_is_told_the_id_that_the_logs_of_others_have() -> None:
+    """Where the znodes are lost as well, it would begin another cluster."""
+    disk = MemoryDisk.holding({"/data/1/log/meta.properties": format_meta_properties(1, "ours")})
+    assert known_cluster_id(disk, "/data", 3) == ["pykbroker.cluster.id=ours"]
+    assert known_cluster_id(disk, "/new", 3) == []
 
 
 def test_a_broker_that_cannot_start_ends_the_cluster(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 
 import trio
 
@@ -21,8 +22,10 @@ from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
 from pykbroker.cli.registry_beside import arguments_for
 from pykbroker.config.loading import listener_of
 from pykbroker.errors import StartError
+from pykbroker.log.log_dir_owner import read_meta_properties
 from pykbroker.machine.announcing import reached_at, say, tell_ready
 from pykbroker.machine.children import Child, forking
+from pykbroker.machine.files import Files
 from pykbroker.machine.this_process import endings_held_back, let_endings_through, raise_open_files_limit
 from pykbroker.machine.world import World, machine
 from pykbroker.process import run_loop, stop_on_signals
@@ -53,7 +56,7 @@ def run(plan: Plan) -> int:
         reached_at(port.host, port.port),
         lambda listen: ["zookeeper", f"--listen={listen}", *own],
     )
-    brokers = brokers_of(plan, znodes.listen)
+    brokers = brokers_of(plan, znodes.listen, world.files)
     with endings_held_back():  # until `serve` hears them: they would leave brokers behind
         try:
             if (fork := forking()) is not None:
@@ -93,8 +96,19 @@ async def serve(plan: Plan, brokers: list[ClusterProcess], znodes: ClusterProces
     return exit_codes[0]
 
 
-def brokers_of(plan: Plan, znodes: str) -> list[ClusterProcess]:
+def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
+    """As a setting, if the logs of a broker have one: where the znodes are lost, an empty broker would draw another."""
+    for number in range(brokers):
+        with suppress(OSError, StartError):  # the broker tells of that
+            found = read_meta_properties(files, f"{data_dir}/{number}/log") or {}
+            if "cluster.id" in found:
+                return [f"pykbroker.cluster.id={found['cluster.id']}"]
+    return []
+
+
+def brokers_of(plan: Plan, znodes: str, files: Files) -> list[ClusterProcess]:
     name, host, port, _ = listener_of(plan.listen)
+    sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
 
     def broker(number: int) -> ClusterProcess:
         options = {
@@ -105,7 +119,7 @@ def brokers_of(plan: Plan, znodes: str) -> list[ClusterProcess]:
             "--log-level": plan.log_level,
         }
         own = [f"{option}={value}" for option, value in options.items() if value is not None]
-        own += [f"--set={each}" for each in plan.sets]
+        own += [f"--set={each}" for each in sets]
         return ClusterProcess(
             plan,
             f"broker {number}",

@@ -34,6 +34,7 @@ BROKER_SEQUENCE = "/brokers/seqid"
 BROKER_RUNS = "/brokers/runs"  # ours
 BROKER_NOTES = "/brokers/notes"  # ours, too (log/znodes_copy.py)
 CLUSTER_ID = "/cluster/id"
+COPY_BEGUN = "/pykbroker_copy_metadata"  # the names below the root that a copy has begun to make
 CONTROLLER = "/controller"
 CONTROLLER_EPOCH = "/controller_epoch"
 CONFIG = "/config"

@@ -38,7 +38,7 @@ async def prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: s
     known_id: what the log dirs say (meta.properties); None if they are new. A new cluster takes it, or wanted_id, or draws
     one.
 
-    Raises: StartError when the log dirs belong to another cluster.
+    Raises: StartError when the log dirs belong to another cluster, or a copy of the znodes is not whole.
     """
     while True:
         try:
@@ -56,6 +56,12 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
     try:
         data, _ = await store.get(znodes.CLUSTER_ID)
     except NoNode:
+        if await store.exists(znodes.COPY_BEGUN) is not None:
+            raise StartError(
+                "the metadata is a part of a copy that was interrupted, or is under way: run `pykbroker copy-metadata`"
+                " to its end",
+                ExitCode.TEMPFAIL,
+            ) from None
         cluster_id = known_id or wanted_id or format_uuid(random_uuid(clock))
         if "/cluster" in missing:
             ops.append(Create("/cluster", None))
@@ -79,7 +85,8 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
     if known_id is not None and known_id != cluster_id:
         raise StartError(
             f"the log dirs belong to the cluster {known_id}, but the store holds the cluster {cluster_id}: point the broker"
-            " at the data of one cluster",
+            " at the data of one cluster. If its metadata was lost, and a broker with an empty disk has begun the other"
+            ' one, see "Which loss needs a person" in docs/cluster.md',
             ExitCode.DATAERR,
         )
     if ops:

@@ -167,7 +167,7 @@ class EnsembleStore(BrokerStore):
         hosts, _, chroot = self.servers.partition("/")
         async with self._make_client(where=hosts).running() as client:
             found = await chroot_of(client, cluster_id)
-        if found is not None:
+        if found not in (None, f"/{chroot}".rstrip("/")):  # else another broker has just brought them back
             raise StartError(
                 f"zookeeper.connect={self.servers}: the logs belong to the cluster whose znodes are at {hosts}{found};"
                 f" give that, or delete it if /{chroot} is to take its place",
@@ -220,7 +220,8 @@ class EnsembleStore(BrokerStore):
         if scope.cancelled_caught:
             raise StartError(
                 f"zookeeper.connect={self.servers}: no server took us within {self._wait_ms} ms ({self._client.trouble});"
-                " start one (`pykbroker zookeeper` is one), or remove the setting: then the broker keeps its znodes itself",
+                " start one (`pykbroker zookeeper` is one), or most of controller.quorum.voters if these are given."
+                " A broker with neither setting keeps its znodes itself",
                 ExitCode.TEMPFAIL,
             )
         # The former session was granted as long as this one, and servers look at sessions in ticks of up to half of that.

@@ -7,8 +7,9 @@ import random
 import pytest
 import trio
 
-from pykbroker.cli.copy_metadata import BEGUN, copy
+from pykbroker.cli.copy_metadata import copy
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.core.cluster.znodes import COPY_BEGUN
 from pykbroker.errors import StartError
 from pykbroker.testing.world import MemoryWorld
 from tests.world.by_hand import by_hand
@@ -68,8 +69,20 @@ async def test_a_copy_that_was_interrupted_begins_anew(cluster: Cluster) -> None
         assert "/moved/cluster/id" not in await data_below(cluster)
     assert tries > 3
     moved = await data_below(cluster, "/moved")
-    assert BEGUN not in moved
+    assert COPY_BEGUN not in moved
     assert moved == {path: data for path, data in expected.items() if path in moved}
+
+
+@on_cluster(brokers=1)
+async def test_no_broker_begins_with_a_part_of_a_copy(cluster: Cluster) -> None:
+    async with by_hand(cluster) as store:
+        await store.ensure_paths([f"/moved{COPY_BEGUN}"])
+    with pytest.RaisesGroup(
+        pytest.RaisesExc(StartError, match="copy-metadata"), allow_unwrapped=True, flatten_subgroups=True
+    ):
+        async with serving(cluster.world.host("new"), **{"zookeeper.connect": f"{PLACE}/moved"}):
+            pass
+    assert "/moved/cluster/id" not in await data_below(cluster)
 
 
 @in_world()
