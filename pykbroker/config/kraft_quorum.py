@@ -106,6 +106,9 @@ def _voters_of(config: BrokerConfig) -> list[Voter]:
         except ValueError:
             fix = f"{each!r} is not ID@HOST:PORT, such as 0@kafka-0:9093"
             raise ConfigError(VOTERS, config.value(VOTERS), fix) from None
+    for kind, all_of_them in ("id", [each.id for each in found]), ("address", [each[1:] for each in found]):
+        if len({*all_of_them}) < len(found):
+            raise ConfigError(VOTERS, config.value(VOTERS), f"two voters have the same {kind}")
     return found
 
 

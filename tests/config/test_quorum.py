@@ -140,6 +140,8 @@ def test_one_controller_and_one_broker_of_this_machine() -> None:
     ("node", "voters", "more"),
     [
         (9, VOTERS, {}),
+        (0, "0@kafka-0:9093,2@kafka-1:9093,2@kafka-2:9093", {}),
+        (0, "0@kafka-0:9093,1@kafka-1:9093,2@kafka-1:9093", {}),
         (0, "kafka-0:9093,kafka-1:9093", {}),
         (-1, VOTERS, {"process.roles": ""}),  # which of them it is
         (0, "", {"controller.quorum.bootstrap.servers": "kafka-0:9093,kafka-1:9093"}),

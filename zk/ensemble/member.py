@@ -133,6 +133,11 @@ class Member:
                     await trio.sleep(PAUSE_S)
             nursery.cancel_scope.cancel()
 
+    def _name(self, number: int) -> str:
+        """For people. A follower has no number until it has said which."""
+        known = self.members.get(number)
+        return "a follower" if known is None else known.name or f"server {number}"
+
     # -- elections
 
     async def _elect(self) -> None:
@@ -177,7 +182,7 @@ class Member:
                     await self._follow(leader)
                 self._term.cancel_scope.cancel()
         except* EXPECTED as group:
-            role = "leading" if leader == self.number else f"following server {leader}"
+            role = "leading" if leader == self.number else f"following {self._name(leader)}"
             logger.warning("%s ends: %s", role, reason_of(group))
         finally:
             self._part = self._server = self._to_leader = None
@@ -233,7 +238,7 @@ class Member:
         try:
             await line.run(self.replica.database.run_blocking)
         except EXPECTED as error:
-            logger.warning("the connection of follower %d ends: %s", learner.number, reason_of(error))
+            logger.warning("the connection of %s ends: %s", self._name(learner.number), reason_of(error))
         finally:
             leading.lost(learner)
             line.end()
@@ -370,10 +375,10 @@ class Member:
         elif isinstance(effect, wanted.Admit):
             self._term.start_soon(database.run_blocking, partial(self.replica.admit, effect.epoch))
         elif isinstance(effect, wanted.Resign):
-            logger.warning("server %d leads no longer: %s", self.number, effect.reason)
+            logger.warning("%s leads no longer: %s", self._name(self.number), effect.reason)
             self._term.cancel_scope.cancel()
         elif isinstance(effect, wanted.Drop):
-            logger.warning("the follower %d is sent away: %s", effect.learner.number, effect.reason)
+            logger.warning("%s is sent away: %s", self._name(effect.learner.number), effect.reason)
             assert isinstance(effect.learner.link, Line)
             effect.learner.link.end()
         elif isinstance(effect, wanted.Touch):
@@ -424,7 +429,7 @@ class Member:
         self._server = server
         self._term.start_soon(self._run_database, leads)
         self._term.start_soon(self._serve, server)
-        logger.info("server %d %s in epoch %d", self.number, "leads" if leads else "follows", epoch)
+        logger.info("%s %s in epoch %d", self._name(self.number), "leads" if leads else "follows", epoch)
         if leads:
             with suppress(StorageError):  # a full disk: they are ended when there is room
                 database.end_left_behind(all_of_them=was_alone)

@@ -21,16 +21,20 @@ logger = logging.getLogger(__name__)
 
 CONNECT_S = 5.0
 GREETING_S = 5.0
+MOST_TOLD_BYTES = 300  # of an address
 
 Connect = Callable[[str, int], Awaitable[trio.abc.Stream]]
 
 
 class Address(NamedTuple):
-    """A line `server.N=host:peers:votes`. peers: the port that followers come to when it leads; votes: for elections."""
+    """A line `server.N=host:peers:votes`. peers: the port that followers come to when it leads; votes: for elections.
+    name: by which people know that server, if not by its number.
+    """
 
     host: str
     peers: int
     votes: int
+    name: str = ""
 
 
 class _Line:
@@ -111,12 +115,16 @@ class Votes:
         try:
             with trio.fail_after(GREETING_S):
                 number, length = packets.greeting_length(await _exactly(stream, packets.GREETING_HEAD_BYTES))
-                await _exactly(stream, length)
+                address = (await _exactly(stream, length))[:MOST_TOLD_BYTES].decode(errors="replace")
         except (ProtocolError, trio.TooSlowError, trio.BrokenResourceError) as error:
             logger.warning("a connection to the port for elections ends: %s", error or "it was silent")
             return
         if number not in self._members or number == self._number:
-            logger.warning("server %d asks for an election, and is no other member of this ensemble", number)
+            logger.warning(
+                "the server at %r asks for an election, and is no other member of this ensemble: do all have the same"
+                " list of servers?",
+                address,
+            )
         elif number < self._number:
             await trio.aclose_forcefully(stream)
             line = self._lines.pop(number, None)

@@ -20,6 +20,7 @@ from pykbroker.log.znodes_copy import TRANSACTIONS, Count
 from zk.database import Database, Sync
 from zk.errors import CorruptStore, DirectoryInUse, StoreOpenError
 from zk.operations import CloseSession
+from zk.storage import DATA_NAME, MEMBER_NAME
 from zk.store import Store
 
 if TYPE_CHECKING:
@@ -102,6 +103,13 @@ def open_store(
     servers = config.text("zookeeper.connect")
     if not servers:
         with opening(directory):
+            if world.files.exists(f"{directory}/{DATA_NAME}/{MEMBER_NAME}"):
+                raise StartError(
+                    f"{directory} belongs to one of several nodes that keep the metadata together, and the settings name"
+                    " no others: give all of them in controller.quorum.voters. If they are gone for good, `pykbroker"
+                    " recover` with the same --data-dir has this one go on alone",
+                    ExitCode.CONFIG,
+                )
             database = open_database(directory, world, "background", first)
             try:
                 end_former_sessions(database, broker_id, is_alone=port is None)

@@ -18,6 +18,7 @@ from pykbroker.machine.files import move_directory
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import MOST_OPERATIONS, open_database, opening
 from pykbroker.server.cluster.ensemble_store import NOTES, EnsembleStore
+from pykbroker.text.addresses import bracketed
 from zk.ensemble.member import Member, Times, reason_of
 from zk.ensemble.one_port import Begun, OnePort
 from zk.ensemble.refusing import refuse
@@ -69,7 +70,10 @@ class Voting:
         self._new_member = partial(
             Member,
             seat.number,
-            {number: Address(each.host, each.port, each.port) for number, each in enumerate(seat.voters, 1)},
+            {
+                number: Address(host, port, port, f"the controller at {bracketed(host)}:{port}")
+                for number, (_, host, port) in enumerate(seat.voters, 1)
+            },
             self._replica,
             times=TIMES,
             limits=Limits(

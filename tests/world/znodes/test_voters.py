@@ -12,11 +12,14 @@ import pytest
 import trio
 
 from pykbroker.broker import Broker
+from pykbroker.cli.recover import recover
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.errors import StartError
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import KEEPS_ALL, PATHS, Cluster
 from tests.world.in_memory import in_world
+from tests.world.one_broker import running
 from tests.world.voters import VotingCluster
 from zk.client import ClientStore
 from zk.errors import ConnectionLoss
@@ -231,3 +234,17 @@ async def test_znodes_from_before_a_node_joined_others_do_not_come_back(world: M
         await nodes.start(*IDS)
         assert nodes.brokers[1].metadata.image.topics.keys() == {"t"}
         nursery.cancel_scope.cancel()
+
+
+@with_nodes
+async def test_a_node_that_is_started_without_its_voters_goes_on_alone_only_if_told(nodes: Cluster) -> None:
+    await nodes.create("t")
+    await nodes.produce("t", b"before")
+    for each in IDS:
+        await nodes.stop(each)
+    host = nodes.host(0)
+    with pytest.raises(StartError, match="one of several nodes"):
+        Broker(BrokerConfig({}), PATHS, host.world)
+    await recover(PATHS, host.world)
+    async with running(host) as broker:
+        assert "t" in broker.metadata.image.topics
