@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.epochs import EPOCH_FILE
 from pykbroker.log.file_pool import FilePool, Handle
 from pykbroker.log.producers import SNAPSHOT_SUFFIX
@@ -100,13 +101,14 @@ class FlushedLog:
         self.recovery_point = loaded.recovery_point
         self.cuts = 0
         self.failure: OSError | None = None
-        self.is_half_cut = (
-            False  # the failure is that of a cut, and the disk has lost nothing that it had taken
-        )
+        # The failure is that of a cut, and the disk has lost nothing that it had taken.
+        self.is_half_cut = False
         self._abandoned = False
         self._bases = [segment.base_offset for segment in self.segments]
         self._active = self.segments[-1]
         self._directory_changed = loaded.changed
+        # partition.metadata is made durable with the first records that are: nobody asks whose an empty log is.
+        self._is_id_durable = loaded.recovery_point > 0
         self._snapshots = loaded.snapshots  # offsets, rising
         self._unsynced_snapshots: list[int] = []  # rising
         self._bytes_since_snapshot = 0
@@ -158,6 +160,10 @@ class FlushedLog:
             job.pin_path(self.pool, f"{self.path}/{offset_name(offset)}{SNAPSHOT_SUFFIX}")
         if self.epochs.unsynced:
             job.pin_path(self.pool, f"{self.path}/{EPOCH_FILE}")
+        if job.upto and not self._is_id_durable:
+            with suppress(FileNotFoundError):  # its topic has no id
+                job.pin_path(self.pool, f"{self.path}/{PARTITION_METADATA}")
+            self._is_id_durable = True
 
     def end_flush(self, job: FlushJob) -> None:
         """Takes a job's outcome in. After a failure the log takes no more appends: what the disk holds is unknown."""
@@ -167,6 +173,7 @@ class FlushedLog:
                 self.recovery_point = max(self.recovery_point, job.upto)
         else:
             self._directory_changed = self.epochs.unsynced = True
+            self._is_id_durable = False
             self._unsynced_snapshots[:0] = [offset for offset in job.snapshots if offset in self._snapshots]
             if job.error is not None:
                 self.failure = job.error

@@ -372,4 +372,4 @@ class Log(SegmentedLog):
         """Writes partition.metadata."""
         write_topic_id(self.pool.files, self.path, topic_id)
         self._topic_id = topic_id
-        self._directory_changed = True
+        self._directory_changed, self._is_id_durable = True, False

@@ -241,6 +241,7 @@ class ClusterWriter:
         self.is_behind = False
         self._metadata.swap(loaded.image)
         if leads:
+            self.deletions.remains = frozenset()  # a removal whose answer was lost may have been done
             await self.deletions.end(loaded.doomed)
 
 

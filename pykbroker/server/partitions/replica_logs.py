@@ -49,8 +49,7 @@ class ReplicaLogs:
         self.unfinished_moves = move_switch.resume(dirs, image.topic_names.get)
         for name, index in list(dirs.resting):
             partition = image.partition(name, index)
-            if self._was_deleted(image, name, index):
-                self.delete(name, index)
+            if self._leaves_with_its_topic(image, name, index):
                 continue
             if name in image.unreadable or (partition is not None and self._broker_id in partition.replicas):
                 continue
@@ -61,15 +60,23 @@ class ReplicaLogs:
         if dirs.has_deleted:
             self.has_deleted.set()
 
-    def _was_deleted(self, image: ClusterImage, name: str, index: int) -> bool:
-        """Is the log one of a topic that was deleted while this broker was away?"""
+    def _leaves_with_its_topic(self, image: ClusterImage, name: str, index: int) -> bool:
+        """Removes the log if it is one of a topic that was deleted while this broker was away.
+
+        A power cut may take the topic's id from a log that was never flushed. If another topic has the name by now, the log
+        must not become that one's; but it may be, so it is only set aside.
+        """
         for topic in image.deleted.values():
             if topic.name == name and index in topic.holders.get(self._broker_id, ()):
                 try:
                     found = self._log_dirs.topic_id((name, index))
                 except OSError:
                     return False  # whoever opens it is told
-                if is_topic(found, topic.topic_id) and not (found is None and topic.is_replaced):
+                if found is None and topic.is_replaced and not self._log_dirs.is_unused((name, index)):
+                    self._set_aside(name, index, "it may belong to an earlier topic of that name")
+                    return True
+                if is_topic(found, topic.topic_id):
+                    self.delete(name, index)
                     return True
         return False
 

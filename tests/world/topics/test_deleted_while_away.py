@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 
 import pytest
 import trio
 
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
+from zk.errors import ConnectionLoss
+from zk.operations import Delete, Step
 
 
 def logs(cluster: Cluster, broker_id: int) -> list[str]:
@@ -138,3 +141,50 @@ async def test_a_new_topic_with_its_name_and_a_replica_on_the_broker_that_is_awa
     for other in cluster.others(away):
         cluster.kill(other)
     assert await cluster.values("t") == [b"new"]
+
+
+@on_cluster(delay_s=0.001)
+async def test_a_log_that_has_lost_its_id_does_not_become_the_next_topics(cluster: Cluster) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"old")
+    await cluster.until_in_sync("t")
+    controller = cluster.controller
+    away = cluster.others(controller)[0]
+    cluster.kill(away)
+    cluster.host(away).disk.atomic_write("/data/log/t-0/partition.metadata", b"")  # as a power cut leaves it
+    await cluster.until(lambda: away not in cluster.brokers[controller].metadata.image.brokers, 30)
+    await cluster.delete("t")
+    await cluster.create("t")
+    await cluster.produce("t", b"new")
+    await cluster.start(away)
+    await cluster.until_in_sync("t")
+    for other in cluster.others(away):
+        cluster.kill(other)
+    assert await cluster.values("t") == [b"new"]
+
+
+@on_cluster({"log.flush.interval.messages": "1"})
+async def test_a_log_that_was_flushed_keeps_its_id_through_a_power_cut(cluster: Cluster) -> None:
+    await cluster.create("t")
+    await cluster.produce("t", b"flushed")
+    assert all(cluster.host(each).disk.is_synced("/data/log/t-0/partition.metadata") for each in range(3))
+
+
+@on_cluster(brokers=1)
+async def test_a_name_is_free_after_a_removal_whose_answer_was_lost(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create("t", replicas=1)
+    store = cluster.brokers[0].store
+    multi = store.multi
+
+    async def unanswered(steps: Sequence[Step]) -> object:
+        answer = await multi(steps)
+        if any(isinstance(each, Delete) and each.path == "/brokers/topics/t" for each in steps):
+            raise ConnectionLoss("/brokers/topics/t")
+        return answer
+
+    monkeypatch.setattr(store, "multi", unanswered)
+    await cluster.delete("t")
+    await cluster.create("t", replicas=1)
+    assert await cluster.values("t") == []
