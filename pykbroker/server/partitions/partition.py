@@ -253,7 +253,8 @@ class Partition(ReplicatedPartition):
         upto = common_end(self.epoch_end_offset(agreed.epoch), agreed)
         upto = min(max(upto, log.log_start_offset), log.log_end_offset)
         loses = upto < self.high_watermark  # the leader was elected although it has not everything
-        (logger.warning if loses else logger.info)(
+        tell = logger.warning if loses else logger.info
+        (tell if upto < log.log_end_offset else logger.debug)(  # or only an epoch without records goes
             "%s-%d: cut from offset %d to %d, where the leader of epoch %d has another history%s",
             self.topic,
             self.index,
