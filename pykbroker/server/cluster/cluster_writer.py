@@ -12,7 +12,7 @@ What clients ask for waits in a line of its own before that lock. So an election
 that clients have sent, and have perhaps given up long ago.
 
 A failed write leaves the image behind the store at most, never before it. What of it came to stand in the store is looked up
-at once, and before every change until that has succeeded.
+at once, or when the connection is back, and before every change until that has succeeded.
 
 How topics are deleted stands in topic_deletion.py.
 """
@@ -84,6 +84,7 @@ class ClusterWriter:
         self._clients_line = trio.Lock()
         self.epoch_version = -1
         self.is_behind = False
+        self._lost_answer = trio.Event()
         self.deletions = TopicDeletions(self, logs)
 
     async def start(self, image: ClusterImage, epoch_version: int) -> None:
@@ -184,10 +185,24 @@ class ClusterWriter:
             if self.epoch_version < 0:  # whoever is the controller tells what there is
                 raise _told(error) from error
             self.is_behind = True
-            if not isinstance(error, ConnectionLoss):  # there is somebody to ask
+            if isinstance(error, ConnectionLoss):
+                self._lost_answer.set()
+            else:  # there is somebody to ask
                 with suppress(ZkError):  # the next change tries again
                     await self._load(self._metadata.image)
             raise _told(error) from error
+
+    async def look_after_lost_answers(self) -> None:
+        """Until cancelled. Such a write may have elected a leader, and the next change may be minutes away."""
+        while True:
+            await self._lost_answer.wait()
+            self._lost_answer = trio.Event()
+            try:
+                async with self.change():
+                    pass
+            except ApiError as error:
+                if isinstance(error.__cause__, ConnectionLoss):
+                    self._lost_answer.set()
 
     async def write(self, groups: Sequence[Sequence[Step]]) -> None:
         leads = self.epoch_version >= 0

@@ -151,6 +151,7 @@ class Controller:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(deletions.run)
+                nursery.start_soon(self._writer.look_after_lost_answers)
                 nursery.start_soon(offline.run)
                 nursery.start_soon(self.leaders.run)
                 nursery.start_soon(follow_written_isrs, self._store, self._writer, self.leaders)
