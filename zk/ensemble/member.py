@@ -133,6 +133,10 @@ class Member:
                     await trio.sleep(PAUSE_S)
             nursery.cancel_scope.cancel()
 
+    @property
+    def leads(self) -> bool:
+        return isinstance(self._part, Leading)
+
     def _name(self, number: int) -> str:
         """For people. A follower has no number until it has said which."""
         known = self.members.get(number)

@@ -67,6 +67,7 @@ class Voting:
             raise StartError(f"{error.__cause__}. Or {fix}", ExitCode.DATAERR) from None
         self._world = world
         self._poller: Poller
+        self.member: Member | None = None  # while it runs
         self._new_member = partial(
             Member,
             seat.number,
@@ -96,7 +97,7 @@ class Voting:
         """Until it is cancelled, or its disk fails. Raises: StartError."""
         self._poller = self._world.network.new_poller(self._world.clock)
         worker = self._world.threads.worker(self._poller)
-        member = self._new_member(start_blocking=None if worker is None else worker.start)
+        member = self.member = self._new_member(start_blocking=None if worker is None else worker.start)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._poller.run)
@@ -127,6 +128,11 @@ class VotingStore(EnsembleStore):
         """arguments: of an `EnsembleStore`. Raises: ConfigError."""
         super().__init__(*arguments)
         self._voting, self._threads = voting, threads
+
+    async def now_ms(self) -> int | None:
+        """The ensemble's time is its leader's, and says nothing of that machine's clock."""
+        found, member = await super().now_ms(), self._voting.member
+        return None if member is not None and member.leads else found
 
     async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
         failure = None

@@ -15,6 +15,7 @@ from pykbroker.broker import Broker
 from pykbroker.cli.recover import recover
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import StartError
+from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import KEEPS_ALL, PATHS, Cluster
@@ -248,3 +249,20 @@ async def test_a_node_that_is_started_without_its_voters_goes_on_alone_only_if_t
     await recover(PATHS, host.world)
     async with running(host) as broker:
         assert "t" in broker.metadata.image.topics
+
+
+@pytest.mark.parametrize("victim", IDS)
+@with_nodes
+async def test_a_clock_that_is_set_forward_deletes_nothing_also_where_the_ensemble_is_led(
+    nodes: Cluster, victim: int
+) -> None:
+    settings = {"retention.ms": "1800000", "message.timestamp.type": "LogAppendTime"}
+    await nodes.create("t", replicas=1, settings=settings)
+    await nodes.move("t", victim)
+    await nodes.until(lambda: nodes.partition("t").replicas == (victim,))
+    await nodes.produce("t", b"young")
+    clock = nodes.brokers[victim].clock
+    assert isinstance(clock, VirtualClock)
+    clock.set(clock.now_ms() + 3_600_000)
+    await trio.sleep(400)
+    assert await nodes.values("t") == [b"young"]
