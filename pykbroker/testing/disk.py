@@ -284,7 +284,8 @@ class MemoryDisk:
             raise failure(errno.ENOENT, path)
         if path in self._names.entries:
             return readable(path) + "'" * self.copies
-        return str(self.inode(path).number)
+        # Of one length, or a torn write would tell how many files this process has made before.
+        return f"{self.inode(path).number:012d}"
 
     def set_modified_ms(self, path: str, modified_ms: int) -> None:
         self.inode(path).modified_ms = modified_ms

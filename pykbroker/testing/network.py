@@ -39,11 +39,13 @@ FIRST_PORT = 49152  # of those that are picked
 class MemoryNetwork:
     """All hosts and what is under way between them. `host` gives what one of them sees.
 
-    delay: seconds from one host to another, asked anew for each event; no delay if None.
+    delay: seconds from one host to another, asked anew for each event; no delay if None. tap: sees what is sent, before
+    it is under way.
     """
 
     def __init__(self, delay: Callable[[str, str], float] | None = None) -> None:
         self.delay = delay
+        self.tap: Callable[[MemoryTransport, bytes], object] | None = None
         self.hosts: dict[str, MemoryHost] = {}
         self.sources: dict[int, WatchedSocket] = {}  # open sockets by their number
         self._last_number = 2

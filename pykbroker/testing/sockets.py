@@ -135,6 +135,8 @@ class MemoryTransport(WatchedSocket):
         if count:
             self._room -= count
             data = b"".join(buffers)
+            if self._network.tap is not None:
+                self._network.tap(self, data)
             self._network.send(
                 self._road, partial(self._far_end.arrive, data if count == size else data[:count])
             )
@@ -148,6 +150,10 @@ class MemoryTransport(WatchedSocket):
         and again, or one of several ways between two hosts is broken.
         """
         self._network.put(self._road, seconds, lambda: None)
+
+    def break_off_far_end(self) -> None:
+        """The other end finds the connection reset, in place of what is sent from now on."""
+        self._network.send(self._road, self._far_end.break_off)
 
     def wants_room(self) -> bool:
         """Does nothing fit now? Then this end is told when something does."""

@@ -162,6 +162,14 @@ def partition_states(cluster: Cluster) -> Iterator[tuple[str, int, State]]:
             yield topic, int(index), state_of(cluster, (topic, int(index)))
 
 
+def is_needed(cluster: Cluster, broker_id: int) -> bool:
+    """Is it in sync somewhere without another one that runs?"""
+    return any(
+        broker_id in state["isr"] and not {*in_sync(cluster, state)} - {broker_id}
+        for _, _, state in partition_states(cluster)
+    )
+
+
 def topic_id_of(cluster: Cluster, topic: str) -> bytes | None:
     """None while it is being deleted."""
     node = cluster.znodes.tree.nodes.get(topic_path(topic))

@@ -16,6 +16,7 @@ from math import inf
 
 import trio
 
+from pykbroker.server.partitions.partition import Partition
 from tests.simulation.clients import Producer as Writer
 from tests.simulation.histories import ABORTED_END, History, check, number_of
 from tests.simulation.scenes import Scene, Surprise
@@ -46,6 +47,7 @@ class Copying:
         self._source = source
         self._latest = 0  # number of the last copier that was started
         self._alive: set[int] = set()
+        self._unanswered = 0  # requests of copiers for the transactional id
 
     async def run(self, until: trio.Event) -> None:
         """One copier after another."""
@@ -75,7 +77,7 @@ class Copying:
         with life:
             while number == self._latest:
                 producer = Producer(self._cluster, "copier", older=number % 2 == 0)
-                await producer.begin(int(1000 * TIMEOUT_S))
+                await self._begin(producer)
                 self._say(f"{name} is producer {producer.id}-{producer.epoch}")
                 began = trio.current_time()
                 source = self._source.topic, self._source.index
@@ -86,11 +88,18 @@ class Copying:
                 except Refused as refusal:
                     self._say(f"{name} is refused: {refusal.code.name}")
                     is_late = trio.current_time() - began >= TIMEOUT_S
-                    if refusal.code not in FENCED or (self._alive == {number} and not is_late):
+                    has_rival = self._alive != {number} or self._unanswered
+                    if refusal.code not in FENCED or not (has_rival or is_late):
                         raise Surprise(f"{name} is refused: {refusal.code.name}") from refusal
                 else:
                     break
         self._alive.remove(number)
+
+    async def _begin(self, producer: Producer) -> None:
+        """Of a copier that is killed meanwhile the request may still arrive, and fence the next one."""
+        self._unanswered += 1
+        await producer.begin(int(1000 * TIMEOUT_S))
+        self._unanswered -= 1
 
     async def _copy(self, producer: Producer, name: str, start: int) -> None:
         """One transaction."""
@@ -129,12 +138,32 @@ class Copying:
         except Refused as refusal:
             if refusal.code is not ErrorCode.INVALID_TXN_STATE:  # nothing of it has arrived
                 raise
-        await producer.begin(int(1000 * TIMEOUT_S))
+        await self._begin(producer)
 
     async def _rest(self) -> None:
         """In the middle of a transaction, and now and then for longer than that may take."""
         rest_s = self._dice.choice((0, 0, self._dice.uniform(0, 1)))
         await trio.sleep(TIMEOUT_S if self._dice.random() < TOO_SLOW else rest_s)
+
+
+class MarkerWatch:
+    """Called with the partitions whose offsets have changed. Raises: Surprise where a leader has taken a marker from a
+    coordinator that was replaced. Readers notice that only if the transaction was to end in the other way.
+    """
+
+    def __init__(self) -> None:
+        self._epochs: dict[tuple[Partition, int, int], int] = {}  # by leader epoch and producer
+
+    def __call__(self, changed: Sequence[Partition]) -> None:
+        for partition in [each for each in changed if each.is_leader]:
+            for producer_id, entry in partition.log.producers.entries.items():
+                key = partition, partition.leader_epoch, producer_id
+                if 0 <= entry.coordinator_epoch < self._epochs.get(key, -1):
+                    raise Surprise(
+                        f"{partition.topic}-{partition.index}: a coordinator of epoch {entry.coordinator_epoch} ends a"
+                        f" transaction of producer {producer_id}, behind one of epoch {self._epochs[key]}"
+                    )
+                self._epochs[key] = entry.coordinator_epoch
 
 
 class Checker(Session):

@@ -11,27 +11,25 @@ LEAST_S = 0.0001
 LOSSES = (0.0, 0.0, 0.003, 0.01)  # how many messages have to be sent again
 AGAIN_S = (0.2, 0.2, 0.6, 1.4, 3.0)  # which TCP does after a time that doubles
 HOSTS = ("b0", "b1", "b2", "zk")
-FAR = (
-    0,
-    0,
-    1,
-    3,
-)  # how many ways between two hosts are longer than all others, as in a cluster with several sites
+# How many ways between two hosts are longer than all others, as in a cluster with several sites.
+FAR = (0, 0, 1, 3)
 FAR_S = (0.1, 0.4, 1.0)
 
 
 class Links:
     """most_s, most_disk_s: the longest times while nothing is slow or far, and no packet is lost. held_until: until then
-    some connections stand still. fingerprint: of all that was sent, in its order.
+    some connections stand still. fingerprint: of all that was sent, in its order. lag_s: replica.lag.time.max.ms, which
+    nobody sets so that followers are late on the ways that they always have.
     """
 
-    def __init__(self, seed: int, most_s: float, most_disk_s: float = 0.0) -> None:
+    def __init__(self, seed: int, most_s: float, most_disk_s: float, lag_s: float) -> None:
         self._dice = random.Random(seed)
         self._most_s, self._most_disk_s = most_s, most_disk_s
         self._slow_disks: dict[str, float] = {}
         self._lost = self._dice.choice(LOSSES)
         ways = [*permutations(HOSTS, 2)]
-        self._far = {way: self._dice.choice(FAR_S) for way in self._dice.sample(ways, self._dice.choice(FAR))}
+        far = self._dice.sample(ways, self._dice.choice(FAR))
+        self._far = {way: min(self._dice.choice(FAR_S), lag_s / 5) for way in far}
         self._slow = dict(self._far)
         self.held_until = 0.0
         self._sent = 0

@@ -6,7 +6,8 @@ member in a generation (KIP-447), and whoever has lost his place meanwhile is re
 
 A member has two tasks, as its place in the group and its work go on independently: one joins and sends heartbeats, the other
 copies. Members die, or are silent and work on, or leave as is proper; they change what they read, and others come. In some
-groups each has a seat (static membership, KIP-345), which the next one takes over. At the end one is left who has been
+groups each has a seat (static membership, KIP-345), which the next one takes over. A member may die together with its
+coordinator; then nobody comes or goes until the next coordinator has noticed it. At the end one is left who has been
 there before, so that nobody else's coming gives him what the dead still have. The copy says which record of the source each
 one is, so that copiers.Checker finds what is missing, there twice or out of order.
 """
@@ -20,7 +21,9 @@ from typing import Any, NamedTuple
 
 import trio
 
+from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from tests.simulation.clients import Producer as Writer
+from tests.simulation.committed import state_of
 from tests.simulation.copiers import FENCED, PARTITIONS
 from tests.simulation.scenes import Scene, Surprise
 from tests.world.cluster import Cluster
@@ -37,6 +40,7 @@ TIMEOUT_MS = 10_000  # of transactions
 HEARTBEAT_S = 1.0
 MOST = 20  # records of a transaction
 MOST_MEMBERS = 4
+SAME_MACHINE = 0.5  # how often the member who works dies with the coordinator
 LEAVES, STATIC_LEAVES = -1, -2  # in place of an epoch
 PROTOCOL = "copy"
 SETTINGS = {
@@ -265,9 +269,11 @@ class Members:
                 while len(alive) < 2 or (len(alive) < MOST_MEMBERS and self._dice.random() < 0.4):
                     alive.append(self._born([each.seat for each in alive]))
                     nursery.start_soon(self._live, alive[-1])
-                with trio.move_on_after(self._dice.uniform(0.5, self._longest_s)):
-                    await until.wait()
+                is_gone = await self._coordinator_goes(self._dice.uniform(0.5, self._longest_s), until)
                 working = [each for each in alive if each.member.place.has_partition]
+                if is_gone and working and self._dice.random() < SAME_MACHINE:
+                    await self._die_unnoticed(working[0], alive)
+                    continue
                 chosen = self._dice.choice(working if working and self._dice.random() < 0.5 else alive)
                 if self._dice.random() < 0.5:
                     chosen.member.reads = not chosen.member.reads
@@ -281,6 +287,27 @@ class Members:
             while self._offset < len(self._source.acknowledged):  # noqa: ASYNC110 - others copy
                 await trio.sleep(0.2)
             nursery.cancel_scope.cancel()
+
+    async def _coordinator_goes(self, longest_s: float, until: trio.Event) -> bool:
+        """Does it, within that time and before the event?"""
+        coordinator = state_of(self._cluster, (OFFSETS_TOPIC, 0))["leader"]
+        running = self._cluster.brokers.get(coordinator)
+        with trio.move_on_after(longest_s):
+            while not until.is_set():
+                await trio.sleep(PAUSE_S)
+                if running is not None and self._cluster.brokers.get(coordinator) is not running:
+                    return True
+        return False
+
+    async def _die_unnoticed(self, life: Life, alive: list[Life]) -> None:
+        """Returns when another one has its partition."""
+        self._say(f"{life.name} dies with its coordinator")
+        alive.remove(life)
+        life.whole.cancel()
+        for each in alive:
+            each.member.reads = True
+        while not any(each.member.place.has_partition for each in alive):  # noqa: ASYNC110 - others join
+            await trio.sleep(PAUSE_S)
 
     def _born(self, taken: Sequence[str | None]) -> Life:
         self._count += 1

@@ -57,6 +57,7 @@ FOR_VOTERS = frozenset(
         "cut off",
         "broken connections",
         "held up",
+        "ambush",
         "slow",
         "slow disk",
         "heal",
@@ -64,15 +65,16 @@ FOR_VOTERS = frozenset(
         "pause all",
         "full disk",
         "lost disk",
-        "wrong clock",
     )
 )
 """Troubles of clusters whose brokers keep the znodes. In the others one broker starts alone, where two are needed, or a
-disk is that of a while ago, or the server of the znodes is the victim.
+disk is that of a while ago, or the server of the znodes is the victim, or must have a clock of its own.
 """
 VOTES = 0.5  # how often they do, where the plan has no others
 UNNOTICED = "held up"  # others come while it lasts, and meet what it has made late
-HAS_SETTING, IS_COMMON, IS_UNNOTICED, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.3, 0.2  # how often
+AMBUSH = "ambush"  # its troubles are short, and cost an ISR nothing unless followers are soon late
+# How often.
+HAS_SETTING, IS_COMMON, IS_UNNOTICED, HAS_AMBUSH, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.35, 0.3, 0.2
 
 DELAYS_S = (0.003, 0.003, 0.05, 0.3)  # the longest that a message takes while nothing is slow
 DISKS_S = (0.0, 0.0, 0.01, 0.1)  # the same for a disk that is written or synced
@@ -132,6 +134,8 @@ def plan_of(
     ]
     if UNNOTICED in kinds and dice.random() < IS_UNNOTICED:
         chosen.insert(dice.randrange(len(chosen)), UNNOTICED)
+    if AMBUSH in kinds and dice.random() < HAS_AMBUSH:
+        chosen[dice.randrange(len(chosen))] = AMBUSH
     troubles = tuple(
         Trouble(
             number,
@@ -151,6 +155,8 @@ def plan_of(
         if dice.random() < HAS_SETTING
         for name, value in each.items()
     }
+    if AMBUSH in chosen and dice.random() < 0.5:
+        settings |= SETTINGS["followers are soon late"]
     restarts, votes = dice.random() < RESTARTS, dice.random() < VOTES
     can_vote = "keeps_znodes" not in taking_part and FOR_VOTERS.issuperset(each.kind for each in troubles)
     return Plan(seed, tuple(taking_part), troubles, delay_s, disk_s, settings, restarts, votes and can_vote)

@@ -47,13 +47,20 @@ def search(bug: Bug, seeds: range, program: str) -> str:
         runs = set()
         with lines(copy, seeds, program) as found:
             for number, line in enumerate(found, 1):
-                if FAILED in line:
+                if FAILED in line and not fails_anyway(seeds[number - 1], program):
                     return f"found after {number} seeds: {line}"
                 runs.add(line.rpartition(" ")[2])
     if not runs:
         raise RuntimeError(f"{program} does not even begin with {bug.name}")
     changed = len(runs - usual_runs(seeds, program))
     return f"not found in {len(seeds)} seeds, of which {changed} went another way than without it"
+
+
+@cache
+def fails_anyway(seed: int, program: str) -> bool:
+    """Where nothing is planted. Then it has found nothing."""
+    with lines(ROOT, range(seed, seed + 1), program) as usual:
+        return FAILED in next(usual)
 
 
 @cache

@@ -14,6 +14,8 @@ from tests.world.cluster import Cluster
 
 TOPIC = "t"  # to which somebody writes in each run
 
+BROKERS = range(3)
+START_S = 120.0  # within which a broker serves, also after a bad day
 BUSY_S, CALM_S = 0.05, 2.0  # the pause between two requests
 MADE_S = 120.0
 QUIET_S = 20.0  # after which nothing of the latest trouble is left

@@ -33,7 +33,7 @@ from tests.simulation.administrators import Administrator
 from tests.simulation.agreement import check_agreement
 from tests.simulation.clients import Committer, Producer, Reader
 from tests.simulation.committed import CommittedWatch, in_sync, state_of
-from tests.simulation.copiers import COPY, PARTITIONS, TIMEOUT_S, Checker, Copying
+from tests.simulation.copiers import COPY, PARTITIONS, TIMEOUT_S, Checker, Copying, MarkerWatch
 from tests.simulation.durable import DurableWatch
 from tests.simulation.lines import Lines
 from tests.simulation.links import Links
@@ -113,7 +113,8 @@ class Simulation:
     def __init__(self, plan: Plan, say: Callable[[float, str], None]) -> None:
         self._plan = plan
         self._tell = say
-        self._links = Links(plan.seed, plan.delay_s, plan.disk_s)
+        lag_s = int((SETTINGS | plan.settings)["replica.lag.time.max.ms"]) / 1000
+        self._links = Links(plan.seed, plan.delay_s, plan.disk_s, lag_s)
         self._leaders: dict[int, int] = {}  # leader epoch -> broker
 
     @property
@@ -134,7 +135,7 @@ class Simulation:
         async with make(world, **SETTINGS | self._plan.settings) as c:
             c.starts_again = True
             c.watch.changed = self._look_at_leader
-            c.watch.others += CommittedWatch(c), DurableWatch(c)
+            c.watch.others += CommittedWatch(c), DurableWatch(c), MarkerWatch()
             scene = Scene(c, self._plan.seed, self.say)
             await scene.create(TOPIC, settings={"min.insync.replicas": "2"})
             producer = Producer(scene, TOPIC, 0)

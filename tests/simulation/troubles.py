@@ -19,15 +19,23 @@ from pykbroker.core.cluster.znodes import broker_path, delete_topic_path
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.sockets import MemoryTransport
-from tests.simulation.committed import State, in_sync, is_whole, log_lives, partition_states, state_of
+from tests.simulation.ambush import Ambush
+from tests.simulation.committed import (
+    State,
+    in_sync,
+    is_needed,
+    is_whole,
+    log_lives,
+    partition_states,
+    state_of,
+)
 from tests.simulation.links import HOSTS, Links
 from tests.simulation.plans import CONTROLLER, COORDINATOR, FOLLOWER, LEADER, Trouble
-from tests.simulation.scenes import TOPIC, Scene, Surprise
+from tests.simulation.scenes import BROKERS, START_S, TOPIC, Scene, Surprise
 from tests.world.by_hand import by_hand, delete_all
 from tests.world.voters import VotingCluster
 from zk.data import KeeperState
 
-BROKERS = range(3)
 COORDINATED = (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC)  # as far as they are there
 LOG_DIR = "/data/log"
 AWAY_S = (0.0, 0.5, 3.0, 12.0)
@@ -39,7 +47,6 @@ AT_WORK_S = 2.0
 AGAIN = 0.4  # how often the next trouble befalls the same broker
 TAKEN_OVER_S = 60.0  # within which others lead what a broker has led that is gone
 ENTERED_S = 3.0  # after which a broker that has its connection back is registered
-START_S = 120.0  # within which a broker serves, also after a bad day
 
 
 class Troubles:
@@ -102,9 +109,8 @@ class Troubles:
             return
         broker_id = self._dice.choice(running)
         self._copies[broker_id] = self._disk(f"b{broker_id}")
-        self._copies[
-            broker_id
-        ].copies += 1  # one that is put back into the very same directory cannot be told
+        # One that is put back into the very same directory cannot be told.
+        self._copies[broker_id].copies += 1
         topics = self._cluster.brokers[broker_id].metadata.image.topics
         if {"__consumer_offsets", "__transaction_state"} <= topics.keys():
             self._copied_znodes[:] = [self._disk("zk")]
@@ -152,9 +158,8 @@ class Troubles:
         await trio.sleep(away_s)
         if away_s < max(AWAY_S):
             return
-        if isinstance(
-            self._cluster, VotingCluster
-        ):  # the two that are left decide nothing without each other
+        # The two that are left decide nothing without each other.
+        if isinstance(self._cluster, VotingCluster):
             self.heal_network()
         with trio.move_on_after(TAKEN_OVER_S):
             while self._left_behind(victim):  # noqa: ASYNC110 - the znodes are looked at from outside
@@ -219,11 +224,7 @@ class Troubles:
 
     async def _spare(self, victim: int) -> None:
         """Returns when somebody else who runs has all that is committed, wherever the victim has it."""
-
-        if any(
-            victim in state["isr"] and not {*in_sync(self._cluster, state)} - {victim}
-            for _, _, state in partition_states(self._cluster)
-        ):
+        if is_needed(self._cluster, victim):
             self.heal_network()
             await self._in_sync()
 
@@ -310,6 +311,10 @@ class Troubles:
             await trio.sleep(1)
         self._scene.pace.hurry()  # what is late is to meet those that are at work
         await trio.sleep_until(until)
+
+    async def _ambush(self, victim: int) -> None:
+        """Requests of one kind are late (ambush.py), and just then a broker has a short trouble, again and again."""
+        await Ambush(self._scene, self._links, self._dice, self.heal_network).run()
 
     async def _slow(self, victim: int) -> None:
         """What comes to a broker, or goes out from it, is late until the next `heal`. Its news may be, and nothing else."""
@@ -446,6 +451,20 @@ class Troubles:
             await trio.sleep(self._dice.choice(AWAY_S))
             await self._start(each)
 
+    async def _lost_log(self, victim: int) -> None:
+        """All brokers are killed at once, and somebody removes one partition's directory on the one that is up first."""
+        self.heal_network()
+        await self._in_sync()
+        for each in list(self._cluster.brokers):
+            self._cluster.kill(each)
+        disk, log = self._cluster.host(victim).disk, f"{LOG_DIR}/{TOPIC}-0"
+        for name, _ in disk.listdir(log):
+            disk.unlink(f"{log}/{name}")
+        disk.rmdir(log)
+        for each in sorted(BROKERS, key=lambda each: each != victim):
+            await self._start(each)
+            await trio.sleep(self._dice.choice(AWAY_S[:-1]))
+
     async def _znodes_away(self, victim: int) -> None:
         """Nobody reaches the znodes for a while, which may be longer than a session lasts."""
         for each in BROKERS:
@@ -577,6 +596,7 @@ KINDS: dict[str, Callable[[Troubles, int], Awaitable[None]]] = {
     "cut off": Troubles._cut_off,
     "broken connections": Troubles._break_connections,
     "held up": Troubles._hold_up,
+    "ambush": Troubles._ambush,
     "slow": Troubles._slow,
     "slow disk": Troubles._slow_disk,
     "heal": Troubles._heal,
@@ -588,6 +608,7 @@ KINDS: dict[str, Callable[[Troubles, int], Awaitable[None]]] = {
     "killed all": Troubles._kill_all,
     "power cut": Troubles._power_cut,
     "killed all, lost disk": Troubles._lost_disk_of_all,
+    "killed all, lost log": Troubles._lost_log,
     "znodes away": Troubles._znodes_away,
     "znodes restored": Troubles._znodes_restored,
     "znodes restored, one away": Troubles._znodes_restored_without_one,

@@ -52,7 +52,7 @@ SETTINGS = {
 
 KEEPS_ALL = {"log.retention.ms": "-1"}  # the records of a memory world are of 1970
 ZNODES = "zk"  # the host of their server
-SNAPSHOT_EVERY = 50  # changes of znodes, so that there are some in a minute
+SNAPSHOT_EVERY = 10  # changes of znodes, so that there are some in a minute
 
 
 def host_name(who: int | str) -> str:
@@ -349,6 +349,7 @@ class Cluster:
                 for each in broker.metadata.image.topics[topic].partitions
             ]
             for broker in self.brokers.values()
+            if topic in broker.metadata.image.topics
         }
 
     def isr(self, topic: str, index: int = 0) -> set[int]:

@@ -113,4 +113,16 @@ BUGS = (
         "The controller writes the state of a partition in whatever version it is.",
         (Edit("pykbroker/server/cluster/image_loading.py", "data, partition.partition_epoch - 1)", "data)"),),
     ),
+    Bug(
+        "overlooks-a-log-that-is-gone",
+        (),
+        "A broker whose disk is the same takes its logs for whole, although one was removed.",
+        (
+            Edit(
+                "pykbroker/server/znode_recovery/lost_logs.py",
+                "if found is not None:",
+                "if found is not None and found.missing is None:",
+            ),
+        ),
+    ),
 )

@@ -1,0 +1,145 @@
+"""Requests of one kind that brokers send each other are late, or their answers are late or lost, and just then a broker has
+a short trouble.
+
+Nearly all that brokers send are fetches, so a connection that stands still at a random time hardly ever holds a request for
+another ISR, or the markers of a transaction. Yet most guards are there for the day on which just such a request is late, and
+something else happens meanwhile. So the kind is chosen first, and the trouble waits until one of that kind is under way.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import trio
+
+from pykbroker.api.served_versions import BY_KEY
+from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
+from pykbroker.testing.sockets import MemoryTransport
+from tests.simulation.committed import is_needed, partition_states, state_of
+from tests.simulation.links import Links
+from tests.simulation.scenes import BROKERS, START_S, TOPIC, Scene
+
+HOSTS = [f"b{each}" for each in BROKERS]
+SENDER, LEADER, OUTSIDER, ANYBODY = ROLES = "sender", "leader", "outside the ISR", "anybody"
+ROUNDS = (4, 6, 10)
+LATE = (0.3, 0.8)  # how many requests of that kind are
+LATE_S = (1.0, 3.0, 6.0, 12.0, 12.0)  # a machine that is started again is registered after some 8 s
+IS_LATE, HAS_NO_ANSWER = "is late", "gets no answer"
+FATES = (IS_LATE, IS_LATE, "has a late answer", "has a late answer", HAS_NO_ANSWER)
+LONGEST_WAIT_S = 3.0  # for a request of that kind
+AFTER_S = (0.0, 0.3, 1.2)  # between it and the trouble
+STALLS_S = (1.0, 4.0, 4.0)
+REGISTERED_S = (0.0, 5.0, 5.0)  # between a start and its stall
+TYPICAL = 0.6  # how often the trouble is the one that belongs to the kind
+
+
+class Ambush:
+    """One such time. heal: ends what other troubles have cut, without which no broker may be able to start."""
+
+    def __init__(self, scene: Scene, links: Links, dice: random.Random, heal: Callable[[], None]) -> None:
+        self._scene, self._cluster, self._say = scene, scene.cluster, scene.say
+        self._network = scene.cluster.world.network
+        self._links, self._dice, self._heal = links, dice, heal
+        topics = {TOPIC, *(topic for topic, _, _ in partition_states(self._cluster))}
+        kinds = [each for each in KINDS if each.topic in topics]
+        (self._kind,) = dice.choices(kinds, [each.weight for each in kinds])
+        self._share = dice.choice(LATE)
+        self._caught = trio.Event()
+        self._sender: int | None = None  # of what was caught last
+
+    async def run(self) -> None:
+        self._network.tap = self._see
+        try:
+            for _ in range(self._dice.choice(ROUNDS)):
+                await self._round()
+        finally:
+            self._network.tap = None
+
+    def _see(self, sender: MemoryTransport, data: bytes) -> None:
+        start, end = sender.owner.host_name, sender.peer_host
+        if sender.peer_port != 9092 or start not in HOSTS or sender.far is None:
+            return
+        api = BY_KEY.get(int.from_bytes(data[4:6]))
+        if api is None or api.name not in self._kind.apis or self._dice.random() >= self._share:
+            return
+        late_s, fate = self._dice.choice(LATE_S), self._dice.choice(FATES)
+        (sender if fate == IS_LATE else sender.far).hold_up(late_s)
+        if fate == HAS_NO_ANSWER:
+            sender.far.break_off_far_end()
+        self._links.held_until = max(self._links.held_until, trio.current_time() + late_s)
+        self._say(f"--- {api.name} of {start} for {end} {fate}: {late_s:g} s")
+        self._sender = HOSTS.index(start)
+        self._caught.set()
+
+    async def _round(self) -> None:
+        self._caught, self._sender = trio.Event(), None
+        with trio.move_on_after(LONGEST_WAIT_S):
+            await self._caught.wait()
+        await trio.sleep(self._dice.choice(AFTER_S))
+        role, trouble = self._kind.role, self._kind.trouble
+        victims = self._having(role)
+        if not victims or self._dice.random() >= TYPICAL:
+            trouble = self._dice.choice(TROUBLES if victims else (Ambush.stall,))
+            victims = self._having(self._dice.choice(ROLES)) or [*BROKERS]
+        victim = self._dice.choice(victims)
+        self._say(f"--- broker {victim}: {trouble.__doc__}")
+        self._scene.pace.hurry()
+        await trouble(self, victim)
+
+    def _having(self, role: str) -> list[int]:
+        state = state_of(self._cluster, (TOPIC, 0))
+        found = {SENDER: [self._sender], LEADER: [state["leader"]], OUTSIDER: {*BROKERS} - {*state["isr"]}}
+        return [each for each in BROKERS if each in found.get(role, BROKERS)]
+
+    async def restart(self, victim: int) -> None:
+        """It is killed, and started at once."""
+        self._cluster.kill(victim)
+        self._heal()
+        with trio.fail_after(START_S):
+            await self._cluster.start(victim)
+
+    async def reboot(self, victim: int) -> None:
+        """It loses power, if others have all that is committed, is started at once, and does not reach a broker."""
+        self._cluster.kill(victim, None if is_needed(self._cluster, victim) else self._dice)
+        self._heal()
+        with trio.fail_after(START_S):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._cluster.start, victim)
+                await trio.sleep(self._dice.choice(REGISTERED_S))
+                await self.stall(victim, max(STALLS_S) * 2)
+
+    async def stall(self, victim: int, seconds: float = 0) -> None:
+        """It does not reach another broker for some seconds."""
+        others = [each for each in (*self._having(LEADER), *BROKERS) if each != victim]
+        self._network.cut(HOSTS[victim], HOSTS[self._dice.choice(others)])
+        await trio.sleep(seconds or self._dice.choice(STALLS_S))
+        self._heal()
+
+    async def go_on(self, victim: int) -> None:
+        """Nothing else happens."""
+        await trio.sleep(self._dice.choice(STALLS_S))
+
+
+class Kind(NamedTuple):
+    """apis: whose requests are held up. role, trouble: what is most likely to matter meanwhile. topic: must be there."""
+
+    apis: tuple[str, ...]
+    role: str
+    trouble: Callable[[Ambush, int], Awaitable[None]]
+    weight: int = 1
+    topic: str = TOPIC
+
+
+TROUBLES = (Ambush.restart, Ambush.reboot, Ambush.stall, Ambush.stall, Ambush.go_on)
+KINDS = (
+    Kind(("AlterPartition",), OUTSIDER, Ambush.reboot, 2),
+    Kind(("AlterPartition",), ANYBODY, Ambush.stall),
+    Kind(("AlterPartition", "UpdateMetadata", "LeaderAndIsr"), ANYBODY, Ambush.stall),
+    Kind(("LeaderAndIsr", "UpdateMetadata", "StopReplica"), ANYBODY, Ambush.restart),
+    Kind(("Fetch",), LEADER, Ambush.restart, 3),
+    Kind(("WriteTxnMarkers",), SENDER, Ambush.restart, 8, TRANSACTION_STATE_TOPIC),
+    Kind(("AddPartitionsToTxn",), ANYBODY, Ambush.go_on, 8, TRANSACTION_STATE_TOPIC),
+    Kind(("WriteShareGroupState",), SENDER, Ambush.restart, 8, SHARE_GROUP_STATE_TOPIC),
+)
