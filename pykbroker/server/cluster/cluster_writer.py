@@ -41,7 +41,7 @@ from pykbroker.server.cluster.stored_topics import TopicsReader
 from pykbroker.server.cluster.topic_deletion import DeletedLogs, TopicDeletions
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from wire.errors import ErrorCode
-from zk.errors import ConnectionLoss, MultiError, NoNode, StorageError, ZkError
+from zk.errors import ConnectionLoss, MultiError, NoNode, SessionExpired, StorageError, ZkError
 from zk.operations import MAX_MULTI_BYTES, Check, Step, bytes_of
 from zk.store import Store
 
@@ -83,6 +83,7 @@ class ClusterWriter:
         self._lock = trio.Lock()
         self._clients_line = trio.Lock()
         self.epoch_version = -1
+        self._session = 0  # with the store, in which the cluster was loaded
         self.is_behind = False
         self._lost_answer = trio.Event()
         self.deletions = TopicDeletions(self, logs)
@@ -96,7 +97,7 @@ class ClusterWriter:
         Raises: ZkError.
         """
         async with self._lock:
-            self.epoch_version = epoch_version
+            self.epoch_version, self._session = epoch_version, self.store.session_id
             while True:
                 try:
                     return await self._load(image, starting=True)
@@ -122,6 +123,11 @@ class ClusterWriter:
     def image(self) -> ClusterImage:
         return self._metadata.image
 
+    @property
+    def _has_lost_session(self) -> bool:
+        """Then the znodes may be older ones, and are not to be believed until this broker has registered again."""
+        return self.store.session_id != self._session
+
     def living(self, image: ClusterImage) -> LivingBrokers:
         """Of those that the image knows."""
         return LivingBrokers(image, self._connect)
@@ -137,13 +143,13 @@ class ClusterWriter:
         Raises: NOT_CONTROLLER, KAFKA_STORAGE_ERROR.
         """
         async with self._lock:
-            if self.epoch_version < 0 and not anywhere:
+            if (self.epoch_version < 0 or self._has_lost_session) and not anywhere:
                 raise ApiError(
                     ErrorCode.NOT_CONTROLLER,
                     "This broker is not the controller; send the request to the one that Metadata names.",
                 )
             try:
-                if self.is_behind:
+                if self.is_behind and not self._has_lost_session:
                     await self._load(self._metadata.image)
                 yield self._metadata.image
             except ZkError as error:  # also what was looked up for the decision
@@ -187,7 +193,7 @@ class ClusterWriter:
             self.is_behind = True
             if isinstance(error, ConnectionLoss):
                 self._lost_answer.set()
-            else:  # there is somebody to ask
+            elif not isinstance(error, SessionExpired):  # there is somebody to ask
                 with suppress(ZkError):  # the next change tries again
                     await self._load(self._metadata.image)
             raise _told(error) from error

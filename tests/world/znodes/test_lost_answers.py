@@ -1,4 +1,4 @@
-"""The store has done what the controller wrote, and its answer is lost."""
+"""The controller loses an answer of the store, or its session there."""
 
 from __future__ import annotations
 
@@ -37,3 +37,19 @@ async def test_brokers_hear_soon_of_a_leader_that_was_elected_so(
     with pytest.raises(ApiError):
         await controller.controller.leaders.balance(0)
     await cluster.until(lambda: cluster.partition("t", known_by=other).leader == preferred, 10)
+
+
+@on_cluster()
+async def test_a_controller_whose_session_is_over_changes_nothing_before_it_has_registered_again(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The znodes may be an older copy, which the logs are about to correct."""
+    await cluster.create("t")
+    broker = cluster.brokers[cluster.controller]
+    monkeypatch.setattr(broker.znodes_check, "doubt", trio.sleep_forever)
+    session = broker.store.session_id
+    broker.store.give_up()
+    await cluster.until(lambda: broker.store.session_id not in (0, session))
+    with pytest.raises(ApiError, match="not the controller"):
+        async with broker.controller._writer.change():
+            pass
