@@ -4,14 +4,15 @@ Each topic of his has a producer for a while, which writes as everybody does. Th
 the whole topic is, or another one gets its name. What must hold at the end:
 
 - a topic that he has not deleted has all that was acknowledged behind what he has deleted, unless it keeps nothing for long;
-- a topic that he has deleted is gone, and no broker keeps a log of it, unless the cluster has forgotten the deletion: then
-  a log is set aside, since it may be the only copy;
+- a topic that he has deleted is gone, and no broker keeps a log of it, unless the cluster has forgotten the deletion, or
+  another topic has its name before a broker has heard of that: then a log is set aside, since it may be the only copy;
 - partitions have gone where he has last moved them.
 """
 
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -55,6 +56,7 @@ class Administrator(Patient):
         self._dice = random.Random(f"{scene.seed} administrator")
         self._moved: dict[str, None] = {}
         self._made: dict[str, Written] = {}
+        self._times = Counter[str]()  # that a topic of each name was made
 
     async def run(self, until: trio.Event) -> None:
         while not until.is_set():
@@ -102,6 +104,7 @@ class Administrator(Patient):
         if not found <= MADE:
             raise Surprise(f"{name} cannot be made: {found}")
         self._say(f"{name} is made")
+        self._times[name] += 1
         producer, enough = Producer(self._scene, name, 0), trio.Event()
         self._made[name] = Written(producer.acknowledged, is_kept)
         async with trio.open_nursery() as nursery:
@@ -240,5 +243,7 @@ class Administrator(Patient):
             for each in broker.log_dirs.dirs
             for name, is_directory in broker.log_dirs.files.listdir(each.path)
             if is_directory and name.startswith("made-") and name.rpartition("-")[0] not in self._made
-            if not (self._scene.took_back and name.endswith(STRAY))
+            if not (
+                name.endswith(STRAY) and (self._scene.took_back or self._times[name[: len(NAMES[0])]] > 1)
+            )
         ]
