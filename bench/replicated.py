@@ -60,13 +60,17 @@ ROWS = [
 
 
 class ClusterCommand(PykbrokerProcess):
-    """`pykbroker cluster 3`: one process for the znodes, and its children are the brokers."""
+    """`pykbroker cluster N`, whose children are the brokers."""
 
     name = "pykbroker-cluster"
 
+    def __init__(self, work_dir: Path, brokers: int = REPLICAS) -> None:
+        super().__init__(work_dir)
+        self._brokers = brokers
+
     def command(self) -> list[str]:
         where = ["--listen", "127.0.0.1:0", "--data-dir", str(self.data_dir)]
-        return [self.python, "-m", "pykbroker", "cluster", str(REPLICAS), *where]
+        return [self.python, "-m", "pykbroker", "cluster", str(self._brokers), *where]
 
 
 Running = ClusterCommand | Cluster

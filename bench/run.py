@@ -9,6 +9,8 @@
 
 Every round does every measure on every broker before the next round begins. Broker CPU is user and system time of
 the process by /proc, the figure that other work on the machine bends least.
+
+A measure whose rounds span more than 10 % is repeated until its median holds (table.py), or until --most-reps.
 """
 
 from __future__ import annotations
@@ -108,13 +110,22 @@ def measures(kinds: set[str], scale: float) -> list[tuple[str, Callable[[Target]
     return made
 
 
-def measure_all(targets: list[Target], results: Results, kinds: set[str], scale: float, reps: int) -> None:
+def is_settled(results: Results, name: str) -> bool:
+    """Whether more rounds of that measure are of no use. The slowest hundredth of a run never comes to rest."""
+    return all(results.is_settled(row) for row in ROWS if row.measure.endswith(name) and row.key != "p99")
+
+
+def measure_all(
+    targets: list[Target], results: Results, kinds: set[str], scale: float, reps: int, most_reps: int
+) -> None:
     """Rounds over measures over brokers; a part that a broker cannot do is noted, the others go on."""
-    for round_number in range(-1, reps):
+    for round_number in range(-1, max(reps, most_reps)):
         warm_up = round_number < 0  # caches, JIT, first-use imports: done once and thrown away
         for name, work in measures(kinds, scale * 0.3 if warm_up else scale):
+            if round_number >= reps and is_settled(results, name):
+                continue
             for target in targets:
-                label = "warm-up" if warm_up else f"round {round_number + 1} of {reps}"
+                label = "warm-up" if warm_up else f"round {round_number + 1}"
                 print(f"{label}: {name} on {target.name}", file=sys.stderr, flush=True)
                 try:
                     figures = work(target)
@@ -126,8 +137,11 @@ def measure_all(targets: list[Target], results: Results, kinds: set[str], scale:
                         results.add(measure, target.name, found)
 
 
-def measure_starts(names: list[str], results: Results, reps: int) -> None:
-    for round_number in range(-1, reps):  # the first compiles modules and formats Kafka's folder
+def measure_starts(names: list[str], results: Results, reps: int, most_reps: int) -> None:
+    # The first round compiles modules, and formats Kafka's folder.
+    for round_number in range(-1, max(reps, most_reps)):
+        if round_number >= reps and is_settled(results, "start"):
+            return
         for name in names:
             print(f"start of {name}", file=sys.stderr, flush=True)
             try:
@@ -150,7 +164,8 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--kafka", action="store_true", help="start Apache Kafka 4.4.0 beside it")
     parser.add_argument("--without-ours", action="store_true", help="peers only; the first is compared")
     parser.add_argument("--scale", type=float, default=1.0, help="share of the full counts (default 1.0)")
-    parser.add_argument("--reps", type=int, default=3, help="rounds (default 3)")
+    parser.add_argument("--reps", type=int, default=3, help="rounds of each measure, at least (default 3)")
+    parser.add_argument("--most-reps", type=int, default=24, help="and at most (default 24)")
     parser.add_argument("--only", default=",".join(KINDS), help=f"some of {','.join(KINDS)}")
     parser.add_argument("--tls", action="store_true", help="by TLS: produce and latency alone")
     parser.add_argument("--json", metavar="FILE", help="write every figure of every round there")
@@ -173,10 +188,10 @@ def main() -> int:
         given = [peers.at_address(text) for text in arguments.peers]
         results = Results(names + [target.name for target in given])
         if "start" in kinds:
-            measure_starts(names, results, max(3, arguments.reps))
+            measure_starts(names, results, max(3, arguments.reps), arguments.most_reps)
         if kinds - {"start"}:
             targets += [peers.started(name, arguments.tls) for name in names]
-            measure_all(targets + given, results, kinds, arguments.scale, arguments.reps)
+            measure_all(targets + given, results, kinds, arguments.scale, arguments.reps, arguments.most_reps)
     except (Unavailable, ValueError) as error:
         print(error, file=sys.stderr)
         return 2
@@ -188,9 +203,7 @@ def main() -> int:
     busy = (busy_after - busy_before) / (all_after - all_before)
     print(render(results, ROWS))
     print(f"\n{python_build.told()}")
-    print(
-        f"scale {arguments.scale}, {arguments.reps} rounds, machine {busy:.0%} busy (all its work). ", end=""
-    )
+    print(f"scale {arguments.scale}, machine {busy:.0%} busy (all its work). ", end="")
     print("Ratios marked (less) are better when small.")
     if arguments.json:
         with open(arguments.json, "w") as file:

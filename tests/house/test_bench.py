@@ -1,10 +1,15 @@
-"""The scripts in bench find what they use: nothing else runs them between two looks at the figures."""
+"""The scripts in bench find what they use, since nothing else runs them between two looks at the figures; and they know
+when a median holds.
+"""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 from pathlib import Path
+from runpy import run_path
+
+import pytest
 
 BENCH = Path(__file__).parents[2] / "bench"
 
@@ -12,3 +17,19 @@ BENCH = Path(__file__).parents[2] / "bench"
 def test_every_script_can_be_imported() -> None:
     names = ", ".join(sorted(each.stem for each in BENCH.glob("*.py")))
     subprocess.run([sys.executable, "-c", f"import {names}"], cwd=BENCH, check=True, timeout=120)
+
+
+@pytest.mark.parametrize(
+    ("rounds", "holds"),
+    [
+        ([100], True),
+        ([100, 109], True),
+        ([100, 120], False),
+        ([50, *[100] * 5, 200], False),
+        ([50, *[100] * 6, 200], True),
+        ([50, 50, *[100] * 6, 200, 200], False),
+        ([50, 50, *[100] * 7, 200, 200], True),
+    ],
+)
+def test_more_rounds_bear_more_that_are_far_off(rounds: list[float], holds: bool) -> None:
+    assert run_path(str(BENCH / "table.py"))["holds"](rounds) is holds
