@@ -10,6 +10,7 @@ import trio
 from pykbroker.errors import ApiError
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
+from zk.client import ClientStore
 from zk.errors import ConnectionLoss
 from zk.operations import SetData, Step
 
@@ -48,6 +49,7 @@ async def test_a_controller_whose_session_is_over_changes_nothing_before_it_has_
     broker = cluster.brokers[cluster.controller]
     monkeypatch.setattr(broker.znodes_check, "doubt", trio.sleep_forever)
     session = broker.store.session_id
+    assert isinstance(broker.store, ClientStore)
     broker.store.give_up()
     await cluster.until(lambda: broker.store.session_id not in (0, session))
     with pytest.raises(ApiError, match="not the controller"):
