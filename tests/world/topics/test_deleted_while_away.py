@@ -120,8 +120,12 @@ async def test_what_a_broker_says_is_deleted_stays_so_through_a_power_cut(cluste
     assert [name for name in logs(cluster, follower) if name.startswith("t-")] == ["t-0"]
 
 
+@pytest.mark.parametrize("loses_id", [False, True])
 @on_cluster({"file.delete.delay.ms": "1000"}, delay_s=0.001)
-async def test_a_new_topic_with_its_name_and_a_replica_on_the_broker_that_is_away(cluster: Cluster) -> None:
+async def test_a_new_topic_with_its_name_and_a_replica_on_the_broker_that_is_away(
+    cluster: Cluster, loses_id: bool
+) -> None:
+    """loses_id: its old log does, as by a power cut, and is set aside then."""
     await cluster.create("t")
     await cluster.produce("t", b"old")
     await cluster.until_in_sync("t")
@@ -129,6 +133,8 @@ async def test_a_new_topic_with_its_name_and_a_replica_on_the_broker_that_is_awa
     controller = cluster.controller
     away = cluster.others(controller)[0]
     cluster.kill(away)
+    if loses_id:
+        cluster.host(away).disk.atomic_write("/data/log/t-0/partition.metadata", b"")
     await cluster.until(lambda: away not in cluster.brokers[controller].metadata.image.brokers, 30)
     await cluster.delete("t")
     await cluster.create("t")
@@ -137,27 +143,10 @@ async def test_a_new_topic_with_its_name_and_a_replica_on_the_broker_that_is_awa
     await cluster.start(away)
     await cluster.until_in_sync("t")
     await trio.sleep(10)
-    assert logs(cluster, away) == ["t-0"]
-    for other in cluster.others(away):
-        cluster.kill(other)
-    assert await cluster.values("t") == [b"new"]
-
-
-@on_cluster(delay_s=0.001)
-async def test_a_log_that_has_lost_its_id_does_not_become_the_next_topics(cluster: Cluster) -> None:
-    await cluster.create("t")
-    await cluster.produce("t", b"old")
-    await cluster.until_in_sync("t")
-    controller = cluster.controller
-    away = cluster.others(controller)[0]
-    cluster.kill(away)
-    cluster.host(away).disk.atomic_write("/data/log/t-0/partition.metadata", b"")  # as a power cut leaves it
-    await cluster.until(lambda: away not in cluster.brokers[controller].metadata.image.brokers, 30)
-    await cluster.delete("t")
-    await cluster.create("t")
-    await cluster.produce("t", b"new")
-    await cluster.start(away)
-    await cluster.until_in_sync("t")
+    assert [name.rpartition("-")[2] for name in logs(cluster, away)] == (
+        ["0", "stray"] if loses_id else ["0"]
+    )
+    assert "t-0" in logs(cluster, away)
     for other in cluster.others(away):
         cluster.kill(other)
     assert await cluster.values("t") == [b"new"]
