@@ -39,10 +39,9 @@ class Inode:
     """
 
     __slots__ = ("data", "modified_ms", "number", "unsynced")
-    _numbers = count()
 
-    def __init__(self, data: bytes = b"", modified_ms: int = START_MS, number: int | None = None) -> None:
-        self.number = next(self._numbers) if number is None else number
+    def __init__(self, data: bytes, modified_ms: int, number: int) -> None:
+        self.number = number
         self.data = bytearray(data)
         self.modified_ms = modified_ms
         self.unsynced: deque[tuple[int, bytes, int]] = deque(maxlen=REMEMBERED)
@@ -142,8 +141,11 @@ class MemoryDisk:
     capacity: bytes that fit, None for no bound. truncate_fails, fsync_fails: such calls raise EIO. renames_left: so many
     succeed before there is no space for another name, None: all. fsyncs: how many there were. now_ms: the time with
     which written files are stamped. boot_id: what the machine calls its present start; empty if it does not say.
-    copies: how often all of it was copied, after which its directories are other ones.
+    copies: how often all of it was copied, after which its directories are other ones. file_numbers: for new files.
+    Brokers write them down, so a world whose histories are to repeat counts for itself, from a lower number.
     """
+
+    file_numbers = count(10**11)
 
     def __init__(self, capacity: int | None = None, now_ms: Callable[[], int] = lambda: START_MS) -> None:
         self.capacity = capacity
@@ -225,7 +227,7 @@ class MemoryDisk:
 
     def _empty(self) -> MemoryDisk:
         found = type(self)(self.capacity, self.now_ms)
-        found.copies = self.copies
+        found.copies, found.file_numbers = self.copies, self.file_numbers
         return found
 
     def _with(self, names: Names, keep: Callable[[Inode], Inode]) -> MemoryDisk:
@@ -255,7 +257,7 @@ class MemoryDisk:
         if create and name not in self._names.entries.get(parent, {name: None}):
             if self.room(1) < 1:
                 raise failure(errno.ENOSPC, path)
-            self._change(Names.link, path, Inode(modified_ms=self.now_ms()))
+            self._change(Names.link, path, Inode(b"", self.now_ms(), next(self.file_numbers)))
         return MemoryFile(self, self.inode(path))
 
     def read(self, path: str) -> bytes:

@@ -19,6 +19,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import count
 from typing import Any, TypeVar, TypeVarTuple
 
 import trio
@@ -52,6 +53,7 @@ class MemoryWorld:
         self.work_s = work_s
         self.clock = VirtualClock(seed=f"{seed}", io=False)
         self.network = MemoryNetwork(delay)
+        self.file_numbers = count()
         self._hosts: dict[str, Host] = {}
 
     def host(self, name: str) -> Host:
@@ -71,7 +73,9 @@ class Host:
         self.name = name
         self.owner = owner
         self._starts = self._crashes = 0
-        self._boot(MemoryDisk(now_ms=owner.clock.now_ms))
+        disk = MemoryDisk(now_ms=owner.clock.now_ms)
+        disk.file_numbers = owner.file_numbers
+        self._boot(disk)
 
     def _boot(self, disk: MemoryDisk) -> None:
         self._starts += 1
