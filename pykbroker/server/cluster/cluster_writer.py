@@ -208,6 +208,7 @@ class ClusterWriter:
                     pass
             except ApiError as error:
                 if isinstance(error.__cause__, ConnectionLoss):
+                    await trio.sleep(0.1)  # a store may fail at once, again and again
                     self._lost_answer.set()
 
     async def write(self, groups: Sequence[Sequence[Step]]) -> None:
