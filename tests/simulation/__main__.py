@@ -13,11 +13,11 @@ from collections.abc import Iterable
 from functools import partial
 from multiprocessing import Pool
 
+from tests.simulation.kinds import KINDS
 from tests.simulation.plans import MOST_TROUBLES, Plan, plan_of
 from tests.simulation.runs import Outcome, outcome, shortest
 from tests.simulation.simulation import CLIENTS
 from tests.simulation.stories import Story
-from tests.simulation.troubles import KINDS
 
 
 def options() -> argparse.ArgumentParser:

@@ -22,17 +22,22 @@ from tests.simulation.links import Links
 from tests.simulation.scenes import BROKERS, START_S, TOPIC, Scene
 
 HOSTS = [f"b{each}" for each in BROKERS]
-SENDER, LEADER, OUTSIDER, ANYBODY = ROLES = "sender", "leader", "outside the ISR", "anybody"
+ROLES = "sender", "leader", "follower", "outside the ISR", "anybody"
+SENDER, LEADER, FOLLOWER, OUTSIDER, ANYBODY = ROLES
 ROUNDS = (4, 6, 10)
 LATE = (0.3, 0.8)  # how many requests of that kind are
 LATE_S = (1.0, 3.0, 6.0, 12.0, 12.0)  # a machine that is started again is registered after some 8 s
 IS_LATE, HAS_NO_ANSWER = "is late", "gets no answer"
 FATES = (IS_LATE, IS_LATE, "has a late answer", "has a late answer", HAS_NO_ANSWER)
+# News and orders do harm by coming late, and a question by being granted while the one who asked does not know.
+TYPICAL_FATES = dict.fromkeys(("LeaderAndIsr", "UpdateMetadata", "WriteTxnMarkers"), IS_LATE)
+TYPICAL_FATES["AlterPartition"] = HAS_NO_ANSWER
 LONGEST_WAIT_S = 3.0  # for a request of that kind
 AFTER_S = (0.0, 0.3, 1.2)  # between it and the trouble
 STALLS_S = (1.0, 4.0, 4.0)
 REGISTERED_S = (0.0, 5.0, 5.0)  # between a start and its stall
-TYPICAL = 0.6  # how often the trouble is the one that belongs to the kind
+LETS_ARRIVE = 0.5  # how often nothing else is late after a trouble, until what was late has come
+TYPICAL = 0.6  # how often a fate, or a trouble, is the one that belongs to the kind
 
 
 class Ambush:
@@ -50,10 +55,13 @@ class Ambush:
         self._sender: int | None = None  # of what was caught last
 
     async def run(self) -> None:
-        self._network.tap = self._see
         try:
             for _ in range(self._dice.choice(ROUNDS)):
-                await self._round()
+                self._network.tap = self._see
+                lets_arrive = await self._round()
+                while lets_arrive and trio.current_time() < self._links.held_until:
+                    self._scene.pace.hurry()  # it is to meet those that are at work
+                    await trio.sleep(1)
         finally:
             self._network.tap = None
 
@@ -65,6 +73,8 @@ class Ambush:
         if api is None or api.name not in self._kind.apis or self._dice.random() >= self._share:
             return
         late_s, fate = self._dice.choice(LATE_S), self._dice.choice(FATES)
+        if self._dice.random() < TYPICAL:
+            fate = TYPICAL_FATES.get(api.name, fate)
         (sender if fate == IS_LATE else sender.far).hold_up(late_s)
         if fate == HAS_NO_ANSWER:
             sender.far.break_off_far_end()
@@ -73,8 +83,10 @@ class Ambush:
         self._sender = HOSTS.index(start)
         self._caught.set()
 
-    async def _round(self) -> None:
+    async def _round(self) -> bool:
+        """Whether what is late is to arrive before the next one."""
         self._caught, self._sender = trio.Event(), None
+        self._scene.pace.hurry()
         with trio.move_on_after(LONGEST_WAIT_S):
             await self._caught.wait()
         await trio.sleep(self._dice.choice(AFTER_S))
@@ -86,11 +98,15 @@ class Ambush:
         victim = self._dice.choice(victims)
         self._say(f"--- broker {victim}: {trouble.__doc__}")
         self._scene.pace.hurry()
+        if lets_arrive := self._dice.random() < LETS_ARRIVE:
+            self._network.tap = None
         await trouble(self, victim)
+        return lets_arrive
 
     def _having(self, role: str) -> list[int]:
         state = state_of(self._cluster, (TOPIC, 0))
         found = {SENDER: [self._sender], LEADER: [state["leader"]], OUTSIDER: {*BROKERS} - {*state["isr"]}}
+        found[FOLLOWER] = {*BROKERS} - {state["leader"], self._cluster.controller}
         return [each for each in BROKERS if each in found.get(role, BROKERS)]
 
     async def restart(self, victim: int) -> None:
@@ -137,6 +153,7 @@ KINDS = (
     Kind(("AlterPartition",), OUTSIDER, Ambush.reboot, 2),
     Kind(("AlterPartition",), ANYBODY, Ambush.stall),
     Kind(("AlterPartition", "UpdateMetadata", "LeaderAndIsr"), ANYBODY, Ambush.stall),
+    Kind(("AlterPartition", "UpdateMetadata", "LeaderAndIsr"), FOLLOWER, Ambush.restart, 2),
     Kind(("LeaderAndIsr", "UpdateMetadata", "StopReplica"), ANYBODY, Ambush.restart),
     Kind(("Fetch",), LEADER, Ambush.restart, 3),
     Kind(("WriteTxnMarkers",), SENDER, Ambush.restart, 8, TRANSACTION_STATE_TOPIC),

@@ -5,6 +5,7 @@ logs are looked at from outside, whenever offsets or the znodes have changed: ea
 replica stands in the logs of all that are in sync, in the same leader epoch, and on min.insync.replicas of them at least.
 That stays so when nobody remembers it: a new leader begins with the high watermark that it has heard of last.
 No replica of the topic to which somebody always writes deletes anything: its records are young.
+A leader counts on everybody whom the znodes have in sync in its epoch, also while it has not heard of that (KIP-497).
 Who is in sync the znodes say, and in which life of his log (core/controller/leader_election.py).
 """
 
@@ -54,6 +55,7 @@ class CommittedWatch:
         self._latest: dict[Place, dict[int, Partition]] = {}  # by broker
         self._alive_s: dict[int, float] = {}  # when each broker was seen last
         self._states: dict[Place, State] = {}
+        self._isrs: dict[tuple[Place, int], list[int]] = {}  # the last one of each leader epoch
 
     def __call__(self, changed: Sequence[Partition]) -> None:
         zxid = self._cluster.znodes.tree.zxid
@@ -62,6 +64,7 @@ class CommittedWatch:
             return
         if zxid < self._zxid:  # the znodes are those of a while ago
             self._states.clear()
+            self._isrs.clear()
             self._forget_moved()
         places = None if zxid != self._zxid else {(each.topic_id, each.index) for each in changed}
         self._zxid = zxid
@@ -83,6 +86,8 @@ class CommittedWatch:
             # Others may still have a former topic of that name.
             if partition.topic_id == topic_id_of(self._cluster, partition.topic):
                 self._check(place, who, partition, known)
+                for broker_id, each in replicas.items():
+                    self._check_counted(place, broker_id, each)
 
     def _forget_moved(self) -> None:
         """Older znodes name replicas again that were moved away since. What those held once says nothing of them."""
@@ -103,6 +108,8 @@ class CommittedWatch:
         if state["leader"] >= 0 and state["leader"] not in state["isr"]:
             raise Surprise(f"{name}: broker {state['leader']} leads, and is not in sync: {state}")
         self._check_isr(name, place, state)
+        if "leader_epoch" in state:
+            self._isrs[place, state["leader_epoch"]] = state["isr"]
         last = partition.high_watermark - 1
         before = self._committed.get(place)
         if last >= partition.log.log_start_offset and (before is None or last > before.offset):
@@ -134,6 +141,17 @@ class CommittedWatch:
             wanted = min(partition.settings.min_insync_replicas, len(partition.replicas))
             if len({*partition.replicas} - {*without}) < wanted:
                 raise Surprise(f"{told}, and brokers {without} lack it: min.insync.replicas is {wanted}")
+
+    def _check_counted(self, place: Place, broker_id: int, partition: Partition) -> None:
+        """Else it may take for committed what one lacks who may lead, if only that one is a moment late."""
+        if partition.followers is None or not partition.is_leader:
+            return
+        isr = self._isrs.get((place, partition.leader_epoch), ())
+        if forgotten := {*isr} - partition.followers.maximal_isr:
+            raise Surprise(
+                f"{partition.topic}-{partition.index}: broker {broker_id} leads in epoch {partition.leader_epoch}, and does"
+                f" not wait for {sorted(forgotten)}, who are in sync"
+            )
 
     def _check_isr(self, name: str, place: Place, state: State) -> None:
         """Who has all leaves it only if one of those that are left lives: else others would have to wait for the dead."""

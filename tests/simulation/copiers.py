@@ -27,7 +27,10 @@ GROUP = "copiers"
 COPY, PARTITIONS = "copy", 2
 MOST = 30  # records of a transaction
 TIMEOUT_S = 15.0
-ABORTED, TOO_SLOW, ZOMBIES, GIVEN_UP = 0.3, 0.05, 0.3, 0.2  # how often
+ABORTED, ZOMBIES = 0.3, 0.3  # how often
+# Each run has one of these: a habit that all runs had would keep some days from ever coming.
+TOO_SLOW, GIVEN_UP, OLDER = (0.0, 0.0, 0.05, 0.1), (0.0, 0.2, 0.6), (0.0, 0.5, 1.0, 1.0)  # how often
+LONGEST_LIFE_S = (10, 20, 200)
 FENCED = (  # also by the coordinator, when the transaction took too long
     ErrorCode.PRODUCER_FENCED,
     ErrorCode.INVALID_PRODUCER_EPOCH,
@@ -44,6 +47,8 @@ class Copying:
         self._say = scene.say
         self._pace = scene.pace
         self._dice = random.Random(f"{scene.seed} copier")
+        self._too_slow, self._given_up, self._older = map(self._dice.choice, (TOO_SLOW, GIVEN_UP, OLDER))
+        self._longest_life_s = self._dice.choice(LONGEST_LIFE_S)
         self._source = source
         self._latest = 0  # number of the last copier that was started
         self._alive: set[int] = set()
@@ -56,7 +61,7 @@ class Copying:
                 self._latest += 1
                 life = trio.CancelScope()
                 copiers.start_soon(self._copy_on, self._latest, life)
-                with trio.move_on_after(self._dice.uniform(1, 20)):
+                with trio.move_on_after(self._dice.uniform(1, self._longest_life_s)):
                     await until.wait()
                 if self._dice.random() >= ZOMBIES:
                     life.cancel()
@@ -65,6 +70,7 @@ class Copying:
     async def finish(self) -> None:
         """A last copier copies what is there."""
         self._latest += 1
+        self._too_slow = self._given_up = 0.0  # much may be left
         with trio.move_on_after(300) as patience:
             await self._copy_on(self._latest, trio.CancelScope(), len(self._source.acknowledged))
         if patience.cancelled_caught:
@@ -74,9 +80,10 @@ class Copying:
         """Until it is killed, fenced by the next one, or at the end."""
         name = f"copier {number}"
         self._alive.add(number)
+        is_older = self._dice.random() < self._older
         with life:
             while number == self._latest:
-                producer = Producer(self._cluster, "copier", older=number % 2 == 0)
+                producer = Producer(self._cluster, "copier", older=is_older)
                 await self._begin(producer)
                 self._say(f"{name} is producer {producer.id}-{producer.epoch}")
                 began = trio.current_time()
@@ -109,7 +116,7 @@ class Copying:
             await self._pace.rest(4)
             return
         committed = self._dice.random() >= ABORTED
-        patience_s = self._dice.uniform(0, 1) if self._dice.random() < GIVEN_UP else inf
+        patience_s = self._dice.uniform(0, 1) if self._dice.random() < self._given_up else inf
         with trio.move_on_after(patience_s) as patience:
             await self._write(producer, offsets, b"" if committed else ABORTED_END)
         if patience.cancelled_caught:
@@ -143,7 +150,7 @@ class Copying:
     async def _rest(self) -> None:
         """In the middle of a transaction, and now and then for longer than that may take."""
         rest_s = self._dice.choice((0, 0, self._dice.uniform(0, 1)))
-        await trio.sleep(TIMEOUT_S if self._dice.random() < TOO_SLOW else rest_s)
+        await trio.sleep(TIMEOUT_S if self._dice.random() < self._too_slow else rest_s)
 
 
 class MarkerWatch:

@@ -40,6 +40,7 @@ TIMEOUT_MS = 10_000  # of transactions
 HEARTBEAT_S = 1.0
 MOST = 20  # records of a transaction
 MOST_MEMBERS = 4
+SILENT_S = 30.0  # how long a member works on that nobody hears of
 SAME_MACHINE = 0.5  # how often the member who works dies with the coordinator
 LEAVES, STATIC_LEAVES = -1, -2  # in place of an epoch
 PROTOCOL = "copy"
@@ -233,7 +234,7 @@ class NewerMember(Member):
 
 
 class Life(NamedTuple):
-    """Of a member. whole: ends with its death. presence: when this ends it is silent, and works on."""
+    """Of a member. whole: ends with its death. presence: when this ends it is silent, and works on for a while."""
 
     member: Member
     name: str
@@ -258,6 +259,7 @@ class Members:
         self._group = "newer members" if self._is_newer else "members"
         self._longest_s = self._dice.choice((3, 6, 30))  # that nobody comes or goes
         self._count = 0
+        self._most = MOST  # records of a transaction
         self._offset = 0  # up to where the group has copied
         self._holders: dict[str, float] = {}
 
@@ -281,6 +283,7 @@ class Members:
                     alive.remove(chosen)
                     self._end(chosen)
             alive[0].member.reads = True
+            self._most = 5 * MOST  # much may be left
             for each in alive[1:]:
                 each.whole.cancel()
             await self._source.ended.wait()
@@ -337,7 +340,9 @@ class Members:
         async def stay() -> None:
             with life.presence:
                 await life.member.stay()
-                life.whole.cancel()
+            if life.presence.cancelled_caught:
+                await trio.sleep(SILENT_S)
+            life.whole.cancel()
 
         with life.whole:
             async with trio.open_nursery() as nursery:
@@ -364,7 +369,7 @@ class Members:
         position = await producer.group_offset(self._group, self._source.topic, self._source.index)
         while member.place == place:
             found = await producer.committed(self._source.topic, self._source.index, position)
-            offsets = [offset for offset, _ in found][: self._dice.randint(1, MOST)]
+            offsets = [offset for offset, _ in found][: self._dice.randint(1, self._most)]
             if not offsets:
                 await self._pace.rest(4)
             elif member.place == place:

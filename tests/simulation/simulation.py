@@ -35,8 +35,10 @@ from tests.simulation.clients import Committer, Producer, Reader
 from tests.simulation.committed import CommittedWatch, in_sync, state_of
 from tests.simulation.copiers import COPY, PARTITIONS, TIMEOUT_S, Checker, Copying, MarkerWatch
 from tests.simulation.durable import DurableWatch
+from tests.simulation.kinds import KINDS, LASTING
 from tests.simulation.lines import Lines
 from tests.simulation.links import Links
+from tests.simulation.losses import Losses
 from tests.simulation.members import SETTINGS as SHORT_SESSIONS
 from tests.simulation.members import Members
 from tests.simulation.plans import Plan
@@ -44,7 +46,6 @@ from tests.simulation.scenes import TOPIC, Client, Scene, Surprise
 from tests.simulation.sharers import Sharing
 from tests.simulation.tables import SETTINGS as TABLE_SETTINGS
 from tests.simulation.tables import TABLE, Table
-from tests.simulation.troubles import LASTING, Troubles
 from tests.simulation.znode_users import ZnodeUsers
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.voters import voting_cluster_in
@@ -156,7 +157,7 @@ class Simulation:
 
     async def _have_troubles(self, scene: Scene, producer: Producer, clients: list[Client]) -> None:
         """Returns when all is in sync again, and everybody has got his last answer. Raises: AssertionError."""
-        troubles = Troubles(scene, self._links, lambda: self._all_in_sync(scene.cluster))
+        troubles = Losses(scene, self._links, lambda: self._all_in_sync(scene.cluster))
         stop, waiting = trio.Event(), []
 
         async def run(client: Producer | Client) -> None:
@@ -171,9 +172,9 @@ class Simulation:
                 for trouble in self._plan.troubles:
                     await trio.sleep(trouble.after_s)
                     if trouble.overlaps and trouble.kind in LASTING:
-                        overlapping.start_soon(troubles.befall, trouble)
+                        overlapping.start_soon(troubles.befall, trouble, KINDS[trouble.kind])
                     else:
-                        await troubles.befall(trouble)
+                        await troubles.befall(trouble, KINDS[trouble.kind])
             troubles.heal_network()
             await self._all_in_sync(scene.cluster)
             stop.set()

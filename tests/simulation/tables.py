@@ -41,6 +41,7 @@ class Table:
         self._pace = scene.pace
         self._dice = random.Random(f"{scene.seed} table")
         self._producer = Producer(scene.cluster, "keeper of a table", older=self._dice.random() < 0.5)
+        self._rests_within = self._dice.random() < 0.5  # as Kafka Streams, whose transaction is always open
         self._kept: dict[bytes, set[bytes | None]] = {key: {None} for key in KEYS}
         self._written = 0
 
@@ -49,7 +50,7 @@ class Table:
         while not until.is_set():
             keys = self._dice.sample(KEYS, self._dice.randint(1, len(KEYS)))
             await self._write(keys, committed=self._dice.random() >= ABORTED)
-            await self._pace.rest(4)
+            await self._pace.rest(0 if self._rests_within else 4)
 
     async def _write(self, keys: list[bytes], committed: bool) -> None:
         """One transaction."""
@@ -59,6 +60,7 @@ class Table:
             keyed.append((key, None if self._dice.random() < DELETED else b"%d" % self._written))
         try:
             await self._producer.send(TABLE, 0, keyed=keyed)
+            await self._pace.rest(4 if self._rests_within else 0)
             await self._producer.end(committed)
             if committed:
                 self._kept |= {key: {value} for key, value in keyed}

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.kinds import KINDS
 from tests.simulation.plans import plan_of
 from tests.simulation.planted import BUGS
 from tests.simulation.planted.bug import Bug, patched
 from tests.simulation.simulation import CLIENTS
 from tests.simulation.stories import Story
-from tests.simulation.troubles import KINDS
 
 
 def begun(*options: str, malloc: str = "default", hash_seed: str = "random") -> subprocess.Popen[str]:

@@ -1,9 +1,7 @@
 """What happens to the cluster of a simulation.
 
-Each kind of trouble is a method whose first line says what it is; the plan says which comes when, and whom it befalls. Some
-promise nothing unless all replicas are in sync when they begin, and wait for that: whoever loses a disk while another is
-behind may lose records on any Kafka. Copies of disks are taken now and then while everything runs, as backups are, and come
-back later.
+Each kind of trouble is a method whose first line says what it is; the plan says which comes when, and whom it befalls.
+Copies of disks are taken now and then while everything runs, as backups are, and come back later (losses.py).
 """
 
 from __future__ import annotations
@@ -11,6 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
+from typing import Self
 
 import trio
 
@@ -32,9 +31,7 @@ from tests.simulation.committed import (
 from tests.simulation.links import HOSTS, Links
 from tests.simulation.plans import CONTROLLER, COORDINATOR, FOLLOWER, LEADER, Trouble
 from tests.simulation.scenes import BROKERS, START_S, TOPIC, Scene, Surprise
-from tests.world.by_hand import by_hand, delete_all
 from tests.world.voters import VotingCluster
-from zk.data import KeeperState
 
 COORDINATED = (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC)  # as far as they are there
 LOG_DIR = "/data/log"
@@ -46,7 +43,6 @@ HELD_UP_S = (3.0, 6.0, 12.0, 35.0)  # and how long: brokers ask each other again
 AT_WORK_S = 2.0
 AGAIN = 0.4  # how often the next trouble befalls the same broker
 TAKEN_OVER_S = 60.0  # within which others lead what a broker has led that is gone
-ENTERED_S = 3.0  # after which a broker that has its connection back is registered
 
 
 class Troubles:
@@ -64,20 +60,20 @@ class Troubles:
         self._copied_znodes: list[MemoryDisk] = []  # the latest, if there is one
         self._victims: list[int] = []
 
-    async def befall(self, trouble: Trouble) -> None:
+    async def befall(self, trouble: Trouble, happen: Callable[[Self, int], Awaitable[None]]) -> None:
         """It happens, and is over."""
         own = copy(self)  # others may happen meanwhile
         own._dice = random.Random(trouble.dice)
-        await own._befall(trouble)
+        await own._befall(trouble, happen)
 
-    async def _befall(self, trouble: Trouble) -> None:
+    async def _befall(self, trouble: Trouble, happen: Callable[[Self, int], Awaitable[None]]) -> None:
         if not self._copied_znodes:
             self._copy()
         victim = self._victim(trouble.role)
         self._victims.append(victim)
         self._scene.pace.hurry()
         self._say(f"--- {trouble}, broker {victim}")
-        await KINDS[trouble.kind](self, victim)
+        await happen(self, victim)
         self._say(f"--- {trouble.number}: over")
         self._scene.pace.hurry()
         if self._dice.random() < 0.5:
@@ -189,6 +185,23 @@ class Troubles:
         for each in killed:
             await self._stay_away(each)
             await self._start(each)
+
+    async def _kill_all_in_sync(self, victim: int) -> None:
+        """A broker is stopped, and leaves the ISR. As it comes back the two others are killed, whose machine is the same."""
+        self.heal_network()
+        await self._cluster.stop(victim)
+        await trio.sleep(self._dice.choice(AWAY_S[:-1]))
+        killed = list(self._cluster.brokers)
+        for each in killed:
+            self._cluster.kill(each)
+            await trio.sleep(self._dice.choice((0, 0.5, 2)))
+        with trio.fail_after(START_S):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._cluster.start, victim)
+                await trio.sleep(max(AWAY_S))
+                for each in self._dice.sample(killed, len(killed)):
+                    nursery.start_soon(self._cluster.start, each)
+                    await trio.sleep(self._dice.choice(AWAY_S))
 
     async def _crash_loop(self, victim: int) -> None:
         """All brokers die, and each one that comes back dies again soon, until the reason is gone."""
@@ -359,22 +372,6 @@ class Troubles:
         await trio.sleep(self._dice.choice((2, 10, 30)))
         self._cluster.host(victim).disk.capacity = None  # its machine may have been started again
 
-    async def _lost_disk(self, victim: int) -> None:
-        """A broker comes back with an empty disk."""
-        await self._replace(victim, MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
-
-    async def _old_disk(self, victim: int) -> None:
-        """A broker comes back with a copy of its disk of a while ago."""
-        self._scene.took_back = True
-        await self._replace(victim, self._copies.get(victim))
-
-    async def _replace(self, victim: int, disk: MemoryDisk | None) -> None:
-        self.heal_network()
-        await self._in_sync()
-        self._cluster.kill(victim, disk=disk)
-        await self._stay_away(victim)
-        await self._start(victim)
-
     async def _kill_all(self, victim: int) -> None:
         """kill -9 of all brokers, at once or one after the other. So they come back."""
         self.heal_network()
@@ -434,133 +431,12 @@ class Troubles:
             self._cluster.kill(each, self._dice)
         await self._return_all()
 
-    async def _lost_disk_of_all(self, victim: int) -> None:
-        """All brokers are killed at once. One has lost its disk, or has an old copy, and may well be up first."""
-        self.heal_network()
-        await self._in_sync()
-        disk = self._dice.choice((None, self._copies.get(victim)))
-        self._scene.took_back = True
-        self._cluster.kill(victim, disk=disk or MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
-        for other in list(self._cluster.brokers):
-            self._cluster.kill(other)
-        order = list(BROKERS)
-        self._dice.shuffle(order)
-        if self._dice.random() < 0.7:
-            order.sort(key=lambda each: each != victim)
-        for each in order:
-            await trio.sleep(self._dice.choice(AWAY_S))
-            await self._start(each)
-
-    async def _lost_log(self, victim: int) -> None:
-        """All brokers are killed at once, and somebody removes one partition's directory on the one that is up first."""
-        self.heal_network()
-        await self._in_sync()
-        for each in list(self._cluster.brokers):
-            self._cluster.kill(each)
-        disk, log = self._cluster.host(victim).disk, f"{LOG_DIR}/{TOPIC}-0"
-        for name, _ in disk.listdir(log):
-            disk.unlink(f"{log}/{name}")
-        disk.rmdir(log)
-        for each in sorted(BROKERS, key=lambda each: each != victim):
-            await self._start(each)
-            await trio.sleep(self._dice.choice(AWAY_S[:-1]))
-
     async def _znodes_away(self, victim: int) -> None:
         """Nobody reaches the znodes for a while, which may be longer than a session lasts."""
         for each in BROKERS:
             self._network.cut(f"b{each}", "zk")
         await trio.sleep(self._dice.choice((2, 8, 20)))
         self.heal_network()
-
-    async def _znodes_restored(self, victim: int) -> None:
-        """All brokers stop, and the znodes come back from a copy of a while ago."""
-        await self._stop_all()
-        await self._restore_znodes()
-        await self._start(*BROKERS)
-
-    async def _znodes_restored_without_one(self, victim: int) -> None:
-        """The same, and one broker is started much later."""
-        await self._stop_all()
-        await self._restore_znodes()
-        await self._start(*(each for each in BROKERS if each != victim))
-        await trio.sleep(self._dice.choice((1, 10, 40)))
-        await self._start(victim)
-
-    async def _stop_all(self) -> None:
-        self.heal_network()
-        await self._in_sync()
-        await self._noted()
-        for each in BROKERS:
-            await self._cluster.stop(each)
-
-    async def _noted(self) -> None:
-        """Who is killed knows older znodes by what it has noted since. A broker does so within a minute. One that has lost
-        its session and enters the cluster anew may lose what is deleted or replaced at that very moment.
-        """
-        await trio.sleep_until(self._links.held_until)  # the latest news may be under way
-        running = self._cluster.brokers
-        await self._cluster.until(
-            lambda: all(each.store.state is KeeperState.SYNC_CONNECTED for each in running.values())
-        )
-        await trio.sleep(ENTERED_S)
-        images: list[object] = []
-        while images != (images := [each.metadata.image for each in self._cluster.brokers.values()]):
-            for each in list(self._cluster.brokers.values()):
-                await each.znodes_check.note()
-
-    async def _restore_znodes(self) -> None:
-        self._scene.took_back = True
-        self._cluster.kill_store(*self._copied_znodes)
-        await self._cluster.start_store()
-
-    async def _znodes_replaced(self, victim: int) -> None:
-        """The znodes come back from a copy of a while ago while all brokers run, which are then restarted one by one: no
-        client of ZooKeeper takes znodes for its own that know less than it does.
-        """
-        self.heal_network()
-        await self._in_sync()
-        await self._noted()
-        self._scene.took_back = True
-        self._cluster.kill_store(*self._copied_znodes)
-        await trio.sleep(self._dice.choice(AWAY_S))
-        await self._cluster.start_store()
-        for each in self._dice.sample(BROKERS, len(BROKERS)):
-            await trio.sleep(self._dice.choice(AWAY_S))
-            await self._cluster.stop(each)
-            await self._start(each)
-
-    async def _machine_restored(self, victim: int) -> None:
-        """The znodes and one broker were on a machine that is put back from a copy, or has lost the broker's disk.
-
-        The other brokers were killed with it.
-        """
-        self.heal_network()
-        await self._in_sync()
-        await self._noted()
-        killed = [each for each in BROKERS if each != victim]
-        disk = self._dice.choice((None, self._copies.get(victim)))
-        self._cluster.kill(victim, disk=disk or MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
-        for each in killed:
-            self._cluster.kill(each)
-        await self._restore_znodes()
-        order = self._dice.sample(BROKERS, len(BROKERS))
-        # It would lead with what it has until others are there, and nothing tells it that that is old.
-        if disk is not None:
-            order.sort(key=lambda each: each == victim)
-        for each in order:
-            await trio.sleep(self._dice.choice(AWAY_S))
-            await self._start(each)
-
-    async def _znodes_deleted(self, victim: int) -> None:
-        """Somebody deletes some by hand, while all brokers run."""
-        self.heal_network()
-        await self._in_sync()
-        await self._noted()
-        path = self._dice.choice(("/brokers/ids", "/brokers/topics", "/admin", "/controller_epoch"))
-        self._say(f"--- {path} is deleted")
-        async with by_hand(self._cluster) as store:
-            await delete_all(store, path)
-        await trio.sleep(10)
 
     async def _wrong_clock(self, victim: int) -> None:
         """That of one broker is set, until its machine starts again."""
@@ -581,57 +457,3 @@ class Troubles:
         self._cluster.kill_store(dice=self._dice)
         await trio.sleep(self._dice.choice(AWAY_S))
         await self._cluster.start_store()
-
-
-KINDS: dict[str, Callable[[Troubles, int], Awaitable[None]]] = {
-    "kill": Troubles._kill,
-    "killed two": Troubles._kill_two,
-    "poison": Troubles._poison,
-    "crash": Troubles._crash,
-    "crash loop": Troubles._crash_loop,
-    "stop": Troubles._stop,
-    "stopped all": Troubles._stop_all_at_once,
-    "upgrade": Troubles._upgrade,
-    "cut": Troubles._cut,
-    "cut off": Troubles._cut_off,
-    "broken connections": Troubles._break_connections,
-    "held up": Troubles._hold_up,
-    "ambush": Troubles._ambush,
-    "slow": Troubles._slow,
-    "slow disk": Troubles._slow_disk,
-    "heal": Troubles._heal,
-    "pause": Troubles._pause,
-    "pause all": Troubles._pause_all,
-    "full disk": Troubles._full_disk,
-    "lost disk": Troubles._lost_disk,
-    "old disk": Troubles._old_disk,
-    "killed all": Troubles._kill_all,
-    "power cut": Troubles._power_cut,
-    "killed all, lost disk": Troubles._lost_disk_of_all,
-    "killed all, lost log": Troubles._lost_log,
-    "znodes away": Troubles._znodes_away,
-    "znodes restored": Troubles._znodes_restored,
-    "znodes restored, one away": Troubles._znodes_restored_without_one,
-    "znodes restored while all run": Troubles._znodes_replaced,
-    "machine restored": Troubles._machine_restored,
-    "store killed": Troubles._store_killed,
-    "store's power cut": Troubles._store_crashed,
-    "znodes deleted": Troubles._znodes_deleted,
-    "wrong clock": Troubles._wrong_clock,
-}
-
-LASTING = frozenset(
-    (
-        "broken connections",
-        "cut",
-        "cut off",
-        "full disk",
-        "held up",
-        "pause",
-        "pause all",
-        "slow",
-        "slow disk",
-        "znodes away",
-    )
-)
-"""Other troubles may come while these last: they take no broker away that another one could want."""
