@@ -85,6 +85,21 @@ async def test_no_broker_begins_with_a_part_of_a_copy(cluster: Cluster) -> None:
     assert "/moved/cluster/id" not in await data_below(cluster)
 
 
+@on_cluster(brokers=1)
+async def test_a_cluster_that_has_begun_in_a_part_of_a_copy_is_not_deleted(cluster: Cluster) -> None:
+    """Apache Kafka does not know what the mark means."""
+    await cluster.stop(0)
+    world = cluster.host(0).world
+    await copy(PLACE, "/kept", world, DEFAULTS)
+    await copy("/kept", f"{PLACE}/moved", world, DEFAULTS)
+    async with by_hand(cluster) as store:
+        await store.create(f"/moved{COPY_BEGUN}", b"admin brokers cluster")
+    before = await data_below(cluster, "/moved")
+    with pytest.raises(StartError, match="/admin is there already"):
+        await copy("/kept", f"{PLACE}/moved", world, DEFAULTS)
+    assert await data_below(cluster, "/moved") == before
+
+
 @in_world()
 async def test_what_holds_no_cluster_is_told_apart(world: MemoryWorld) -> None:
     machine = world.host("a").world

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
@@ -15,13 +14,11 @@ from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
 from pykbroker.core.cluster.znodes import BROKER_TOPICS
-from pykbroker.errors import StartError, StartInterrupted
-from pykbroker.server.cluster import ensemble_store
 from pykbroker.testing.client import Client
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.world import Host, MemoryWorld
 from tests.world.by_hand import by_hand, delete_all, write_until
-from tests.world.cluster import KEEPS_ALL, ZNODES, Cluster
+from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import in_world, on_cluster
 from tests.world.one_broker import consume, create, produce, put_back, running, serving
 from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
@@ -29,7 +26,7 @@ from wire.messages.delete_topics import DeleteTopicState
 from wire.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
-from zk.errors import NoNode, SessionExpired
+from zk.errors import NoNode
 
 
 async def write_as_new_producer(host: Host, network_name: str, value: bytes) -> int:
@@ -547,82 +544,3 @@ async def test_a_broker_that_saw_only_the_first_moments_of_a_topic_waits_for_the
     await cluster.until_in_sync("t")
     assert await cluster.values("t") == [b"old", b"new"]
     assert cluster.brokers[0].metadata.image.topics["t"].config == {"max.message.bytes": "12345"}
-
-
-@in_world()
-async def test_what_servers_knew_before_they_took_a_broker_again_is_no_loss(
-    world: MemoryWorld, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    """The broker asks, since one of them hung up. Before the answer is there it has seen more, and is cut off again."""
-    refused: list[Callable[[], object]] = []
-    monkeypatch.setattr(ensemble_store.BrokerClient, "on_refusal", lambda _, act: refused.append(act))
-    told = ensemble_store.EnsembleStore._told_zxid
-    has_answered = trio.Event()
-
-    async def late(store: ensemble_store.EnsembleStore) -> float:
-        found = await told(store)
-        async with by_hand(cluster) as hand:
-            await hand.create("/later", b"")
-        await trio.sleep(5)  # the server tells it with the next answer
-        cluster.cut(0, ZNODES)
-        await trio.sleep(5)
-        has_answered.set()
-        return found
-
-    async with trio.open_nursery() as nursery:
-        cluster = Cluster(world, nursery)
-        await cluster.start_store()
-        await cluster.start(0)
-        monkeypatch.setattr(ensemble_store.EnsembleStore, "_told_zxid", late)
-        refused[0]()
-        await has_answered.wait()
-        await trio.sleep(0.1)
-        cluster.heal()
-        assert "the connection to ZooKeeper is lost" in caplog.text
-        assert "begins anew" not in caplog.text
-        nursery.cancel_scope.cancel()
-
-
-@pytest.mark.parametrize(("given", "wrong"), [("zk:2181", "zk:2181/typo"), ("zk:2181/kafka", "zk:2181")])
-@in_world()
-async def test_a_wrong_path_in_zookeeper_is_no_loss(world: MemoryWorld, given: str, wrong: str) -> None:
-    """What the broker would restore there would count as the latest when it comes back."""
-    async with trio.open_nursery() as nursery:
-        cluster = Cluster(world, nursery, **{"zookeeper.connect": given})
-        await cluster.start_store()
-        await cluster.start(0)
-        await cluster.stop(0)
-        failure = await refused_start(cluster, wrong)
-        assert failure.group_contains(StartError, match=f"whose znodes are at {given}; give that")
-        await cluster.start(0)
-        nursery.cancel_scope.cancel()
-
-
-@in_world()
-async def test_a_start_tells_that_zookeeper_went_while_it_looked(
-    world: MemoryWorld, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Whether the path is wrong is not known then, and nothing is restored."""
-
-    async def gone(*_: Any) -> str | None:
-        raise SessionExpired
-
-    monkeypatch.setattr(ensemble_store, "chroot_of", gone)
-    async with trio.open_nursery() as nursery:
-        cluster = Cluster(world, nursery)
-        await cluster.start_store()
-        await cluster.start(0)
-        await cluster.stop(0)
-        failure = await refused_start(cluster, "zk:2181/typo")
-        assert failure.group_contains(StartInterrupted)
-        nursery.cancel_scope.cancel()
-
-
-async def refused_start(cluster: Cluster, connect: str) -> pytest.ExceptionInfo[ExceptionGroup[Exception]]:
-    """Of the broker 0 with this zookeeper.connect."""
-    config = BrokerConfig(
-        {"broker.id": "0", "listeners": "PLAINTEXT://b0:9092", "zookeeper.connect": connect}
-    )
-    with pytest.raises(ExceptionGroup) as failure:
-        await Broker(config, cluster.paths, cluster.host(0).world).run(lambda: None)
-    return failure

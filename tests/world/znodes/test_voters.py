@@ -202,6 +202,23 @@ async def test_metadata_that_all_nodes_have_lost_comes_back_from_the_logs(nodes:
 
 
 @with_nodes
+@pytest.mark.parametrize("empty", IDS)
+async def test_the_way_out_where_all_metadata_and_the_logs_of_one_are_lost(
+    nodes: Cluster, empty: int
+) -> None:
+    """As docs/cluster.md tells it."""
+    await nodes.create("t")
+    await nodes.produce("t", b"a")
+    await trio.sleep(120)  # each has noted beside its logs what it knows
+    nodes.settings["pykbroker.cluster.id"] = nodes.brokers[0].metadata.image.cluster_id
+    for each in IDS:
+        nodes.kill(each, disk=MemoryDisk() if each == empty else without_znodes(nodes.host(each).disk))
+    await nodes.start(*IDS)
+    await nodes.until_in_sync("t")
+    assert await nodes.values("t") == [b"a"]
+
+
+@with_nodes
 async def test_two_lost_disks_of_three_leave_what_the_third_has(nodes: Cluster) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"a")
