@@ -56,6 +56,7 @@ class ReplicatedPartition(StoredPartition):
 
     __slots__ = (
         "_broker_id",
+        "_is_deposed",
         "_min_isr",
         "_rules",
         "_told_of",
@@ -91,6 +92,7 @@ class ReplicatedPartition(StoredPartition):
         self.is_leader = False
         self.in_doubt = False
         self.stood_down = False
+        self._is_deposed = False  # it has heard of a later epoch, and has forgotten the ISR of its own
         self.followers: Leadership | None = None
         self._min_isr = 1
         self.has_few = False
@@ -99,14 +101,14 @@ class ReplicatedPartition(StoredPartition):
     # who leads
 
     def become(self, image: PartitionImage) -> None:
-        """Take over leader, epoch and ISR, as a controller says; a state of an older leader epoch is ignored."""
-        if image.leader_epoch < self.leader_epoch:
+        """Take over leader, epoch and ISR, as a controller says; a state of a leader epoch that is over is ignored."""
+        if image.leader_epoch < self.leader_epoch + self._is_deposed:
             return
         leads_on = self.followers is not None and image.leader_epoch == self.leader_epoch
         if leads_on and self.followers is not None and image.partition_epoch < self.followers.partition_epoch:
             return
         new_epoch = image.leader_epoch != self.leader_epoch
-        self.stood_down = False
+        self.stood_down = self._is_deposed = False
         self.leader, self.leader_epoch = image.leader, image.leader_epoch
         self.isr, self.replicas = image.isr, image.replicas
         self.is_leader = image.leader == self._broker_id
@@ -127,7 +129,7 @@ class ReplicatedPartition(StoredPartition):
             self.in_doubt = in_doubt
         elif image.leader_epoch > self.leader_epoch and self.in_doubt:
             self.stand_down()
-            self.followers, self.stood_down = None, False
+            self.followers, self.stood_down, self._is_deposed = None, False, True
 
     def trust(self) -> None:
         """Nobody was elected."""

@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.fetch_waiters import AWAKE_AT_ONCE, Awakening, FetchWaiter
@@ -25,6 +26,18 @@ def test_older_leader_epoch_is_ignored(broker: DataPath) -> None:
     broker.have(topic("t", leader_epoch=5))
     broker.change("t", leader=1, leader_epoch=4)
     assert broker.partition().is_leader
+
+
+def test_who_has_heard_of_a_later_epoch_does_not_lead_again_by_a_late_order(broker: DataPath) -> None:
+    """It would commit alone, by an ISR that is long over. Seed 274 of the simulation found it."""
+    broker.have(topic("t", replicas=(0, 1), isr=(0, 1), leader_epoch=5))
+    partition = broker.partition()
+    partition.in_doubt = True
+    partition.hear(PartitionImage(0, 1, 6, (1,), (0, 1)))
+    partition.become(PartitionImage(0, 0, 5, (0,), (0, 1)))
+    assert not partition.is_leader
+    partition.become(PartitionImage(0, 0, 7, (0, 1), (0, 1)))
+    assert partition.is_leader
 
 
 def test_new_leader_epoch_stands_in_the_log_before_its_first_record(broker: DataPath) -> None:
