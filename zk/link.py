@@ -176,14 +176,14 @@ class Link:
         return call.reply
 
     async def renew(self) -> None:
-        """A new session after the former one is over; returns when it stands. Raises: SessionExpired after `close`."""
-        if self.state is KeeperState.EXPIRED:
-            self.session_id, self._password = NEW_SESSION
-            self.over = trio.Event()
-            self.state = KeeperState.DISCONNECTED  # told to nobody: nothing was lost again
-            self._changed.set()
-            self._changed = trio.Event()
-        while self.state is KeeperState.DISCONNECTED:
+        """Returns when a session stands: a new one, as often as one is over. Raises: SessionExpired after `close`."""
+        while self.state in (KeeperState.EXPIRED, KeeperState.DISCONNECTED):
+            if self.state is KeeperState.EXPIRED:
+                self.session_id, self._password = NEW_SESSION
+                self.over = trio.Event()
+                self.state = KeeperState.DISCONNECTED  # told to nobody: nothing was lost again
+                self._changed.set()
+                self._changed = trio.Event()
             await self._changed.wait()
         if self.over.is_set():
             raise self._refused or SessionExpired(None, "the session is over")

@@ -80,6 +80,24 @@ async def test_a_session_outlives_its_connection_and_its_watches_hear_what_they_
         assert states == [KeeperState.SYNC_CONNECTED, KeeperState.DISCONNECTED, KeeperState.SYNC_CONNECTED]
 
 
+async def test_a_session_is_renewed_also_when_it_is_given_up_meanwhile(autojump_clock: Any) -> None:
+    """As by a broker that finds just then that the servers know less than it has seen."""
+    async with open_house() as house, trio.open_nursery() as nursery:
+        store = house.client(timeout_ms=6000)
+        await store.create("/e", ephemeral=True)
+        house.network.is_open = False
+        store.give_up()
+
+        @nursery.start_soon
+        async def once_more() -> None:
+            await trio.sleep(1)
+            store.give_up()
+            house.network.is_open = True
+
+        await store.renew()
+        assert store.state is KeeperState.SYNC_CONNECTED
+
+
 async def test_a_session_that_ended_is_told_and_a_new_one_begins(autojump_clock: Any) -> None:
     async with open_house() as house:
         store = house.client(timeout_ms=6000)
