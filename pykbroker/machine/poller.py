@@ -20,7 +20,9 @@ answers (`after_others`; measured with 50 connections: an eighth of the processo
 A client that waits for each answer before it asks again comes back within some hundred microseconds. Going through Trio's
 loop for each of its requests would cost more than the request (48 us for a bare checkpoint, measured). So while no other
 task can run, this one stays in its own epoll: after work for up to LINGER_S, and for LONGEST_TURN_MS together. By so much
-it may delay deadlines, signals and answers from worker threads; never a task that is ready.
+it may delay deadlines, signals and answers from worker threads; never a task that is ready. Where no other task has run
+since its last turn it stays for ALONE_LINGER_S: librdkafka waits a whole millisecond in each transaction, and to wake up
+just before that for nothing costs about a tenth of the transaction.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ logger = get_logger(__name__)
 
 BUG = "a bug in what serves a socket"
 
-LINGER_S = 0.001
+LINGER_S, ALONE_LINGER_S = 0.001, 0.002
 TURN_MS = 2  # of a clock that counts whole ones: 1.5 in the mean
 LONGEST_TURN_MS = 4
 PASSING_AT_ONCE = 8
@@ -91,16 +93,21 @@ def called(on_ready: OnReady, ended: bool = False) -> bool:
 
 
 class Runnable(trio.abc.Instrument):
-    """Which tasks Trio would run next. (`current_statistics` tells their number too, for 10 us a look.)"""
+    """Which tasks Trio would run next. (`current_statistics` tells their number too, for 10 us a look.)
+
+    steps: how often any task has run since the poller's last turn began.
+    """
 
     def __init__(self) -> None:
         self.tasks: set[trio.lowlevel.Task] = set()
+        self.steps = 0
 
     def task_scheduled(self, task: trio.lowlevel.Task) -> None:
         self.tasks.add(task)
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
         self.tasks.discard(task)
+        self.steps += 1
 
 
 class EpollPoller:
@@ -113,6 +120,7 @@ class EpollPoller:
         # Those whose first word has come, and who are none of the following.
         self._settled: dict[int, OnReady] = {}
         self._runnable = Runnable()
+        self._linger_s = LINGER_S
         self._ready: Iterator[tuple[int, OnReady, bool]] = iter(())  # a turn may end in the middle
         self._after_others: list[Afterwards] | None = None  # None unless several are being served
         # Who stands behind them in that order, and what epoll has said since:
@@ -145,6 +153,8 @@ class EpollPoller:
         trio.lowlevel.add_instrument(self._runnable)
         try:
             while True:
+                self._linger_s = ALONE_LINGER_S if self._runnable.steps == 1 else LINGER_S
+                self._runnable.steps = 0
                 if self._turn():
                     await trio.lowlevel.checkpoint()
                 else:
@@ -197,7 +207,7 @@ class EpollPoller:
         settled, unfinished, passing = self._settled, self._unfinished, self._passing
         at_once = unfinished or passing or self._runnable.tasks
         ready = []
-        for fd, events in self._epoll.poll(0 if at_once else LINGER_S):
+        for fd, events in self._epoll.poll(0 if at_once else self._linger_s):
             on_ready = settled.get(fd)
             if on_ready is not None and not events & ENDED:
                 ready.append((fd, on_ready, False))

@@ -14,7 +14,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.machine.poller import PASSING_AT_ONCE, TURN_MS, EpollPoller, Poller
+from pykbroker.machine.poller import ALONE_LINGER_S, LINGER_S, PASSING_AT_ONCE, TURN_MS, EpollPoller, Poller
 from pykbroker.machine.task_poller import TaskPoller
 from pykbroker.machine.transport import SocketTransport
 from tests.server.memory import SteppingClock
@@ -45,6 +45,29 @@ def connect() -> Iterator[Connect]:
             return pairs
 
         yield make
+
+
+@on_linux
+async def test_it_stays_longer_only_where_no_other_task_has_run(
+    pair: tuple[socket.socket, socket.socket],
+) -> None:
+    """Others may wait for a thread or a socket, and would hear of it so much later."""
+    poller, stays, served = EpollPoller(SteppingClock(1)), [], trio.Event()
+    ours, theirs = pair
+
+    def answer(_ended: bool) -> bool:
+        stays.append(poller._linger_s)
+        if len(stays) == 30:
+            served.set()
+        return not served.is_set()
+
+    async with trio.open_nursery() as nursery:
+        poller.add(ours.fileno(), answer)
+        nursery.start_soon(poller.run)
+        theirs.send(b"x")
+        await served.wait()
+        nursery.cancel_scope.cancel()
+    assert (stays[0], stays[-1]) == (LINGER_S, ALONE_LINGER_S)
 
 
 @on_linux
