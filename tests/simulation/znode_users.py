@@ -129,6 +129,7 @@ class ZnodeUsers:
         items: dict[str, bytes | None] = {}
         with trio.fail_after(END_S):
             async with self._store() as store:
+                await store.ensure_paths((COUNTER, ITEMS))  # a short run may end before anybody has
                 names, _ = await store.children(ITEMS)
                 for name in names:
                     items[f"{ITEMS}/{name}"], _ = await store.get(f"{ITEMS}/{name}")

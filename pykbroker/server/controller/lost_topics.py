@@ -30,15 +30,13 @@ class LostTopics:
 
     def __init__(self, writer: ClusterWriter) -> None:
         self._writer = writer
-        self._lost: dict[str, tuple[TopicImage, int]] = {}  # with the controller's epoch of then
+        self._lost: set[str] = set()
         self._news = trio.Event()
 
     def heard(self, name: str) -> None:
         """The topic's znode is gone. Those that were deleted in earnest are in no image any more."""
-        image = self._writer.image
-        topic = image.topics.get(name)
-        if topic is not None:
-            self._lost[name] = topic, image.controller_epoch
+        if name in self._writer.image.topics:
+            self._lost.add(name)
             self._news.set()
 
     async def run(self) -> None:
@@ -50,10 +48,9 @@ class LostTopics:
                 progress, _ = await restore_progress.find(self._writer.store)
                 if not progress.finders:
                     self._news = trio.Event()
-                    lost, self._lost = self._lost, {}
-                    # Others may have decided otherwise since.
-                    known = [topic for topic, epoch in lost.values() if epoch == image.controller_epoch]
-                    await self._bring_back(known)
+                    # As they are now: one may have been deleted in earnest since.
+                    lost, self._lost = sorted(self._lost & image.topics.keys()), set()
+                    await self._bring_back([image.topics[name] for name in lost])
 
     async def _bring_back(self, topics: Sequence[TopicImage]) -> None:
         store, image = self._writer.store, self._writer.image

@@ -215,6 +215,18 @@ async def test_the_last_topic_can_be_deleted_though_its_znodes_were_lost_before(
 
 
 @on_cluster()
+async def test_a_topic_that_is_deleted_just_after_its_znodes_does_not_come_back(cluster: Cluster) -> None:
+    """Who has tried the one way often tries the other one next. Seed 727 of the simulation found it."""
+    await cluster.create("t")
+    async with by_hand(cluster) as store:
+        await delete_all(store, "/brokers/topics/t")
+        await trio.sleep(1)
+        await cluster.delete("t")
+        await trio.sleep(100)
+        assert await store.exists("/brokers/topics/t") is None
+
+
+@on_cluster()
 async def test_the_first_topic_can_be_created_where_somebody_has_deleted_what_is_above_it(
     cluster: Cluster,
 ) -> None:
