@@ -167,7 +167,7 @@ def read_one(
         # would begin anew at one end of the log, and repeat records or pass them by.
         if not partition.is_leader:
             raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
-        if isolation != READ_ALL and partition.has_doubt():
+        if isolation != READ_ALL and (partition.has_doubt() or partition.is_cut_off()):
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"another broker may lead {partition} by now")
     if ctx.version < FIRST_WITH_ZSTD:
         if partition.settings.compression_type == "zstd":

@@ -154,3 +154,21 @@ async def test_a_leader_that_stood_still_tells_no_consumer_that_it_is_out_of_ran
         cluster.resume(leader)
         answer = await client.answer("Fetch", 4)
     assert answer.responses[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+@on_cluster({"min.insync.replicas": "2", "replica.lag.time.max.ms": "2000"}, delay_s=0.001)
+async def test_a_leader_that_reaches_no_other_broker_tells_none_that_it_is_out_of_range(
+    cluster: Cluster,
+) -> None:
+    """Its session lasts, and others may be given its partitions any moment. Seed 1521 of the simulation found it."""
+    await cluster.create("t")
+    await cluster.until_in_sync("t")
+    leader = next(each for each in range(3) if each != cluster.controller)
+    await cluster.move("t", leader, *cluster.others(leader))
+    await cluster.until(lambda: cluster.partition("t", known_by=leader).leader == leader, 400)
+    for other in cluster.others(leader):
+        cluster.cut(leader, other)
+    await cluster.until(cluster.brokers[leader].replicas.partition("t", 0).is_cut_off)
+    asked = FetchPartition(partition=0, fetch_offset=1, partition_max_bytes=1000)
+    answer = await cluster.ask(leader, "Fetch", 4, topics=[FetchTopic(topic="t", partitions=[asked])])
+    assert answer.responses[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
