@@ -92,10 +92,11 @@ async def candidacy(
     least_epoch: that this broker has heard of. Raises: ZkError.
     """
     steps: list[Step] = []
-    standing: ControllerZnode | None = None
-    with suppress(NoNode):
-        standing = await controller(store)
+    standing = await _standing(store)
     epoch, version = await _epoch(store, least_epoch)  # behind it: a controller writes its epoch with itself
+    if standing is not None and standing.controller_id == broker_id and await _standing(store) != standing:
+        # Somebody has deleted it in between, and that epoch may be the next controller's.
+        return await candidacy(store, broker_id, now_ms, least_epoch)
     if standing is not None:
         if standing.controller_id != NO_CONTROLLER:
             return [], ControllerTerm(standing.controller_id, epoch, version)
@@ -108,6 +109,12 @@ async def candidacy(
     else:
         steps.append(SetData(znodes.CONTROLLER_EPOCH, data, version))
     return steps, ControllerTerm(broker_id, epoch + 1, version + 1)
+
+
+async def _standing(store: Store) -> ControllerZnode | None:
+    with suppress(NoNode):
+        return await controller(store)
+    return None
 
 
 async def _epoch(store: Store, least: int) -> tuple[int, int]:

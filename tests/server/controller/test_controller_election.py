@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster import broker_registration, controller_election
 from zk.database import Database
 from zk.embedded import EmbeddedStore
+from zk.errors import NoNode
 
 
 class Overtaken:
@@ -22,6 +24,8 @@ class Overtaken:
     async def get(self, path: str, watch: Any = None) -> Any:
         self._reads += 1
         if self._reads == 2:
+            with suppress(NoNode):
+                await self._other.delete("/controller")
             assert await controller_election.stand(self._other, 2, 0) is not None
         return await self._store.get(path, watch)
 
@@ -35,4 +39,13 @@ async def test_the_epoch_is_that_of_the_controller_that_was_found(tmp_path: Path
     await first.close()
     steps, leadership = await controller_election.candidacy(Overtaken(database), 1, 0)
     assert steps or leadership == controller_election.ControllerTerm(2, 2, 2)
+    await store.close()
+
+
+async def test_a_controller_whose_znode_is_deleted_does_not_take_the_next_epoch(tmp_path: Path) -> None:
+    """Both would write, and give orders, as if they were the only one. The simulation found it."""
+    store = EmbeddedStore.open(str(tmp_path), now_ms=lambda: 0, files=DiskFiles(), sync="background")
+    await broker_registration.prepare(store, None, SystemClock())
+    assert await controller_election.stand(store, 1, 0) is not None
+    assert await controller_election.stand(Overtaken(store.database), 1, 0) is None
     await store.close()
