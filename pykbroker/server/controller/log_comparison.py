@@ -29,7 +29,7 @@ from pykbroker.server.peers.peer import Peer
 
 logger = get_logger(__name__)
 
-LONGEST_WAIT_S = 30.0
+LONGEST_WAIT_S, FOR_MORE_S = 30.0, 300.0  # for anybody, and for who has told of more and is away again
 ASKED_EACH_S = 0.5
 ANSWER_S = 5.0
 
@@ -57,12 +57,16 @@ class LogComparison:
     async def run(self) -> None:
         """Returns when no partition waits for it any more."""
         began: dict[TopicPartition, float] = {}
+        most: Ends = {}  # that anybody has told of
         while waiting := self._leaders.to_compare():
             now = trio.current_time()
             self._tell([each for place, each in waiting.items() if place not in began])
             began = {place: began.get(place, now) for place in waiting}
             ends = await self._ask(waiting)
-            patient = {place for place, since in began.items() if now - since < LONGEST_WAIT_S}
+            told = {place: max(each.get(place, NOTHING) for each in (*ends.values(), {})) for place in began}
+            most = {place: max(end, most.get(place, NOTHING)) for place, end in told.items()}
+            wait_s = {place: FOR_MORE_S if told[place] < most[place] else LONGEST_WAIT_S for place in began}
+            patient = {place for place, since in began.items() if now - since < wait_s[place]}
             chosen = decided(waiting, ends, patient)
             if chosen:
                 logger.info("compared the logs of %d partitions whose brokers were all away", len(chosen))

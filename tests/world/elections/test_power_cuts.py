@@ -150,6 +150,22 @@ async def test_a_broker_that_has_caught_up_is_in_doubt_no_longer(cluster: Cluste
 
 
 @on_cluster(SETTINGS)
+async def test_who_has_told_of_the_longest_log_is_waited_for_longer(cluster: Cluster) -> None:
+    """Seed 5090 of the simulation lost all records so."""
+    (first, second), last = await cut_power(cluster)
+    await cluster.start(first)
+    await cluster.start(last)
+    await trio.sleep(5)
+    cluster.kill(last)
+    await trio.sleep(60)
+    await cluster.start(second)
+    await trio.sleep(60)
+    await cluster.start(last)
+    await cluster.until_in_sync("t")
+    assert await cluster.values("t") == VALUES
+
+
+@on_cluster(SETTINGS)
 async def test_nobody_waits_for_ever(cluster: Cluster) -> None:
     others, _ = await cut_power(cluster)
     await cluster.start(others[0])
