@@ -226,7 +226,9 @@ class EnsembleStore(BrokerStore):
             )
         # The former session was granted as long as this one, and servers look at sessions in ticks of up to half of that.
         # Its time begins anew with a try to end it that has failed, and with a server that starts again.
-        longest_s, tried_at = 1.5 * self._client.timeout_ms / 1000 + 1, trio.current_time()
+        # Where this broker has had a run before, the last word of that may come as late, and keep its session alive.
+        sessions = 1.5 if self._former is None else 3
+        longest_s, tried_at = sessions * self._client.timeout_ms / 1000 + 1, trio.current_time()
         while trio.current_time() < (deadline := max(tried_at, self._connected_at) + longest_s):
             with trio.move_on_at(deadline):
                 await wait_unregistered(self._client, self._broker_id)

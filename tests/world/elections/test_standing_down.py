@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import random
 from typing import Any
 
 import trio
 
 from pykbroker.testing.client import Client
+from pykbroker.testing.sockets import MemoryTransport
 from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.in_memory import in_world, on_cluster
@@ -73,6 +75,28 @@ async def test_a_broker_that_was_killed_waits_for_the_end_of_a_session_that_the_
     cluster.host(1).world.files.unlink("/data/zk.session")
     with trio.fail_after(20):
         await cluster.start(1)
+
+
+@on_cluster(delay_s=0.001)
+async def test_a_start_waits_for_a_session_that_a_late_word_of_its_last_run_keeps_alive(
+    cluster: Cluster,
+) -> None:
+    """Seed 3344 of the simulation ended the broker so."""
+    victim = cluster.others(cluster.controller)[0]
+    timeout_s = int(cluster.settings["zookeeper.session.timeout.ms"]) / 1000
+    await cluster.brokers[victim].store.exists("/")
+    for each in list(cluster.world.network.sources.values()):
+        if isinstance(each, MemoryTransport) and (each.owner.host_name, each.peer_host) == (
+            f"b{victim}",
+            "zk",
+        ):
+            each.hold_up(0.9 * timeout_s)
+    with trio.move_on_after(0.01):
+        await cluster.brokers[victim].store.exists("/")
+    cluster.host(victim).disk.open("/data/zk.session").fsync()
+    cluster.host(victim).disk.sync_directory("/data")
+    cluster.kill(victim, random.Random(1))
+    await cluster.start(victim)
 
 
 @on_cluster(delay_s=0.001)
