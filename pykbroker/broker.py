@@ -187,6 +187,7 @@ class Broker:
             self.log_dirs,
             self.metadata,
             self.controller,
+            self._own_orders,
             self.clock,
             threads,
             config.text("pykbroker.cluster.id") or self.log_dirs.formatted_for,

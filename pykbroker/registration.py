@@ -28,6 +28,7 @@ from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.controller import Controller
+from pykbroker.server.partitions.own_orders import OwnOrders
 from pykbroker.server.znode_recovery.outdated_znodes import OutdatedZnodesCheck
 from wire.errors import ErrorCode
 from zk.data import KeeperState
@@ -65,6 +66,7 @@ class Registration:
         log_dirs: LogDirs,
         metadata: MetadataCache,
         controller: Controller,
+        orders: OwnOrders,
         clock: Clock,
         threads: Threads,
         new_cluster_id: str | None,
@@ -80,6 +82,7 @@ class Registration:
         self._log_dirs = log_dirs
         self._metadata = metadata
         self._controller = controller
+        self._orders = orders
         self._clock = clock
         self.current: BrokerImage | None = None
         self.last_epoch = -1
@@ -188,9 +191,13 @@ class Registration:
                 doubt = await self._znodes_check.doubt()
                 await broker_registration.withdraw(self._store, self._broker_id)
                 if doubt is not None:  # they were lost, or put back from a copy, while this broker ran
+                    self.current = None
+                    self._orders.lead_nothing()
                     await broker_registration.prepare(self._store, cluster_id, self._clock)
                     await self._znodes_check.put_in(doubt)
+                self._orders.may_lead()
                 await self._register(cluster_id, died=False)
+                self._orders.repeat(self._metadata.image)
                 return
             except SessionExpired:
                 return  # and this is called again for the next one

@@ -27,6 +27,7 @@ import trio
 
 from pykbroker.core.transactions.commands import ListTransactions
 from pykbroker.core.transactions.states import IDLE
+from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.world import MemoryWorld
 from tests.simulation.administrators import Administrator
@@ -231,8 +232,11 @@ class Simulation:
         async def still_open() -> list[object]:
             found: list[object] = []
             for broker in c.brokers.values():
-                for known in await broker.transactions.submit_to_all(ListTransactions()):
-                    found += [each for each in known if each.state not in IDLE]
+                try:
+                    for known in await broker.transactions.submit_to_all(ListTransactions()):
+                        found += [each for each in known if each.state not in IDLE]
+                except ApiError as error:  # the coordinator moves just now
+                    found.append(error)
                 found += [each for each in broker.replicas if each.log.producers.open]
             return found
 

@@ -34,6 +34,22 @@ class OwnOrders:
         else:
             self._hear(old, new)
 
+    def lead_nothing(self) -> None:
+        """Before the logs tell older znodes how far they go, by which leaders are chosen: they must not go on meanwhile."""
+        self._replicas.leads_nothing = True
+        for each in self._replicas:
+            if each.followers is not None:
+                each.give_up_leading()
+
+    def may_lead(self) -> None:
+        """Before the broker registers anew, after which the controller tells it everything."""
+        self._replicas.leads_nothing = False
+
+    def repeat(self, image: ClusterImage) -> None:
+        """All that this broker has told itself, if it is the controller."""
+        if image.controller_id == self._broker_id:
+            self._replicas.follow(orders_for(self._broker_id, ClusterImage(), image))
+
     def _hear(self, old: ClusterImage, new: ClusterImage) -> None:
         changes = orders_for(self._broker_id, old, new)
         for name, config in changes.configs.items():

@@ -91,6 +91,7 @@ class Replicas:
         self._broker_id = broker_id
         self._image = image
         self.new_partition: Callable[..., Partition] = Partition  # or what else counts
+        self.leads_nothing = False  # of what others hold, too (own_orders.py)
         self._controller_epoch = 0  # of the latest orders
         self._topics: dict[str, Partitions] = {}
         self._by_id: dict[bytes, Partitions] = {}
@@ -232,6 +233,8 @@ class Replicas:
         held = self._topics.get(name, {}).get(index)
         if held is not None:
             held.become(order.partition)
+            if self.leads_nothing and held.followers is not None:
+                held.give_up_leading()
             self._follow_leader(held)
             if held.awaits_flush:
                 self.settings.flush_times_changed.set()

@@ -128,8 +128,13 @@ class ReplicatedPartition(StoredPartition):
             self.become(image)
             self.in_doubt = in_doubt
         elif image.leader_epoch > self.leader_epoch and self.in_doubt:
-            self.stand_down()
-            self.followers, self.stood_down, self._is_deposed = None, False, True
+            self.give_up_leading()
+            self._is_deposed = True
+
+    def give_up_leading(self) -> None:
+        """Until a controller says once more who leads."""
+        self.stand_down()
+        self.followers, self.stood_down, self.in_doubt = None, False, True
 
     def trust(self) -> None:
         """Nobody was elected."""

@@ -323,6 +323,32 @@ async def test_running_brokers_come_back_to_znodes_that_know_less(cluster: Clust
 
 
 @on_cluster(KEEPS_ALL)
+async def test_a_log_that_has_spoken_takes_nothing_before_the_next_order(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Another one that was as long may be chosen. Seed 4086 of the simulation found it."""
+    await cluster.create("t")
+    older = cluster.world.host("zk").disk.after_kill()
+    await cluster.create("later")
+    await cluster.produce("t", b"1")
+    await trio.sleep(100)  # the copies beside the logs are written
+    leader = cluster.brokers[await cluster.leader("t")]
+    put_in, led = leader.znodes_check.put_in, []
+
+    async def and_looks(doubt: Any) -> None:
+        await put_in(doubt)
+        led.extend(each.is_leader for each in leader.replicas if each.topic == "t")
+
+    monkeypatch.setattr(leader.znodes_check, "put_in", and_looks)
+    cluster.kill_store(older)
+    await cluster.start_store()
+    await cluster.until(lambda: bool(led))
+    assert led == [False]
+    await cluster.produce("t", b"2")
+    assert await cluster.values("t") == [b"1", b"2"]
+
+
+@on_cluster(KEEPS_ALL)
 async def test_lost_znodes_have_no_controller_before_they_are_restored(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
