@@ -181,6 +181,7 @@ class Registration:
         cluster_id = self._metadata.image.cluster_id
         if not cluster_id:
             return  # the start has not come so far, and fails
+        self._orders.put_in_doubt()
         # Of two at once the later one takes back what the earlier one has written, which would end as the current one.
         async with self._turn:
             await self._renew(cluster_id)

@@ -34,6 +34,11 @@ class OwnOrders:
         else:
             self._hear(old, new)
 
+    def put_in_doubt(self) -> None:
+        """The broker's registration is gone, so others may have been elected (replicated_partition.py)."""
+        for each in self._replicas:
+            each.in_doubt |= each.followers is not None
+
     def lead_nothing(self) -> None:
         """Before the logs tell older znodes how far they go, by which leaders are chosen: they must not go on meanwhile."""
         self._replicas.leads_nothing = True

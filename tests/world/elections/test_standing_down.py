@@ -10,6 +10,7 @@ import trio
 from pykbroker.testing.client import Client
 from pykbroker.testing.sockets import MemoryTransport
 from pykbroker.testing.world import MemoryWorld
+from tests.world.by_hand import by_hand
 from tests.world.cluster import Cluster, cluster_in
 from tests.world.in_memory import in_world, on_cluster
 from wire.errors import ErrorCode
@@ -97,6 +98,23 @@ async def test_a_start_waits_for_a_session_that_a_late_word_of_its_last_run_keep
     cluster.host(victim).disk.sync_directory("/data")
     cluster.kill(victim, random.Random(1))
     await cluster.start(victim)
+
+
+@on_cluster(delay_s=0.001)
+async def test_a_leader_whose_registration_was_deleted_acknowledges_only_what_is_committed(
+    cluster: Cluster,
+) -> None:
+    """Its session lasts, and the controller's orders do not reach it."""
+    await cluster.create("t")
+    leader = cluster.others(cluster.controller)[0]
+    await cluster.move("t", leader, *cluster.others(leader))
+    await cluster.until(lambda: cluster.partition("t", known_by=leader).leader == leader, 400)
+    for other in cluster.others(leader):
+        cluster.cut(leader, other)
+    async with by_hand(cluster) as store:
+        await store.delete(f"/brokers/ids/{leader}")
+    await trio.sleep(1)
+    assert await produce(cluster, leader, "t") != ErrorCode.NONE
 
 
 @on_cluster(delay_s=0.001)
