@@ -69,3 +69,14 @@ async def test_a_note_that_took_long_does_not_put_off_the_next_one(
         await cluster.create(topic, replicas=1)
         await trio.sleep(10)
         assert topic_path(topic) in znodes_copy.read(broker.log_dirs.files, broker.log_dirs.paths).znodes
+
+
+@on_cluster(brokers=1)
+async def test_a_stop_has_time_for_its_note_where_the_store_is_far(cluster: Cluster) -> None:
+    """Seed 8341 of the simulation had a broker take older znodes for the latest ones."""
+    await trio.sleep(100)
+    await cluster.create("t", replicas=1)
+    cluster.world.network.delay = lambda start, end: 0.4
+    log_dirs = cluster.brokers[0].log_dirs
+    await cluster.stop(0)
+    assert topic_path("t") in znodes_copy.read(log_dirs.files, log_dirs.paths).znodes
