@@ -161,7 +161,8 @@ class CommittedWatch:
         gone = [
             each for each in before["isr"] if each not in accounted and is_whole(before, each, self._lives)
         ]
-        if gone and left and all(self._alive_s.get(each, 0) < since_s for each in left):
+        is_smaller = left and {*left} <= {*before["isr"]}  # and not an eligible one in the place of all
+        if gone and is_smaller and all(self._alive_s.get(each, 0) < since_s for each in left):
             raise Surprise(f"{name}: brokers {gone} are not in sync any more, and {left} are, who are dead")
 
 

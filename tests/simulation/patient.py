@@ -31,6 +31,7 @@ class Patient:
         self._pace = scene.pace
         self._streams: dict[int, Client] = {}
         self._epoch = -1  # the highest leader epoch that any broker told
+        self._epoch_of = b""  # the id of its topic
         self._leader: int | None = None  # until it fails, or answers that it does not lead
         self._asked_first = 0  # for a coordinator
 
@@ -76,8 +77,10 @@ class Patient:
         if self._leader is not None:
             return self._leader
         for broker_id in range(len(self._cluster.names)):
-            answer = await self.ask(broker_id, "Metadata", 9, topics=[MetadataRequestTopic(name=topic)])
+            answer = await self.ask(broker_id, "Metadata", 10, topics=[MetadataRequestTopic(name=topic)])
             if answer is not None and answer.topics[0].partitions:
+                if answer.topics[0].topic_id != self._epoch_of:  # another topic of that name counts anew
+                    self._epoch, self._epoch_of = -1, answer.topics[0].topic_id
                 row = next(row for row in answer.topics[0].partitions if row.partition_index == index)
                 if row.leader_id >= 0 and row.leader_epoch >= self._epoch:
                     self._epoch, self._leader = row.leader_epoch, int(row.leader_id)
