@@ -13,7 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.controller.leader_election import whole_replicas
 
 # Leader epoch of an order that belongs to a topic's deletion (LeaderAndIsr.EpochDuringDelete).
 DURING_DELETE = -2
@@ -84,6 +85,16 @@ def orders_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> Orders:
             elif was is not None and broker_id in was.replicas:
                 stop.append(StopReplica(name, now.index, now.leader_epoch, True))
     return Orders(new.controller_epoch, configs, tuple(stop), tuple(hold))
+
+
+def may_be_given(order: HoldReplica, broker: BrokerImage) -> bool:
+    """Not the order to lead, to a broker that has come back without what it had: an image may know its new registration
+    before the election that follows from it is written.
+    """
+    partition = order.partition
+    return partition.leader != broker.id or broker.id in whole_replicas(
+        partition, {broker.id: broker.log_life}
+    )
 
 
 def holds_any(broker_id: int, topic: TopicImage) -> bool:

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Sequence
 import trio
 
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
-from pykbroker.core.replication.replica_orders import HoldReplica, StopReplica, orders_for
+from pykbroker.core.replication.replica_orders import HoldReplica, StopReplica, may_be_given, orders_for
 from pykbroker.program_log import get_logger
 from pykbroker.server.peers.order_messages import (
     LEADER_AND_ISR,
@@ -246,6 +246,7 @@ class ToldBroker:
         self, head: Head, old: ClusterImage, new: ClusterImage, hold: Sequence[HoldReplica]
     ) -> None:
         """Raises: OSError."""
+        hold = [order for order in hold if may_be_given(order, self.broker)]
         for at in range(0, len(hold), ORDERED_AT_ONCE):
             await self._order_some(head, old, new, hold[at : at + ORDERED_AT_ONCE])
 

@@ -185,3 +185,27 @@ async def test_processes_that_were_killed_have_lost_nothing(cluster: Cluster) ->
     with trio.fail_after(10):  # the sessions of the others have to end
         await cluster.produce("t", b"two")
     assert await cluster.values("t") == [b"one", b"two"]
+
+
+@on_cluster(SETTINGS)
+async def test_who_is_back_without_its_records_is_not_told_to_lead_before_the_election_is_written(
+    cluster: Cluster,
+) -> None:
+    """Its followers would cut their logs to its own. Seed 8900 of the simulation found it."""
+    await cluster.create("t")
+    leader = cluster.others(cluster.controller)[0]
+    await cluster.move("t", leader, *cluster.others(leader))
+    await cluster.until_in_sync("t")
+    controller = cluster.brokers[cluster.controller]
+    await controller.controller.elect_leaders(None)
+    await trio.sleep(10)
+    await cluster.produce("t", *VALUES)
+    # The controller decides nothing for a while, and learns only who is registered.
+    async with controller.controller.hold():
+        cluster.host(leader).crash()
+        cluster.kill(leader)
+        await cluster.start(leader)
+        brokers = await controller.controller.registered_brokers.read({})
+        controller.metadata.swap(controller.metadata.image._replace(brokers=brokers))
+        await trio.sleep(5)
+        assert not cluster.brokers[leader].replicas.partition("t", 0).is_leader
