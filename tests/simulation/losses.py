@@ -64,9 +64,10 @@ class Losses(Troubles):
         for each in list(self._cluster.brokers):
             self._cluster.kill(each)
         disk, log = self._cluster.host(victim).disk, f"{LOG_DIR}/{TOPIC}-0"
-        for name, _ in disk.listdir(log):
-            disk.unlink(f"{log}/{name}")
-        disk.rmdir(log)
+        if disk.exists(log):  # else it was moved to the others
+            for name, _ in disk.listdir(log):
+                disk.unlink(f"{log}/{name}")
+            disk.rmdir(log)
         for each in sorted(BROKERS, key=lambda each: each != victim):
             await self._start(each)
             await trio.sleep(self._dice.choice(AWAY_S[:-1]))

@@ -367,6 +367,7 @@ class Members:
     async def _copy_as(self, member: Member, place: Place, producer: Producer) -> None:
         """One transaction after the other, until the place is another one. Raises: Refused, when one took too long."""
         position = await producer.group_offset(self._group, self._source.topic, self._source.index)
+        self._offset = max(self._offset, position)  # who has copied that may have died before the answer
         while member.place == place:
             found = await producer.committed(self._source.topic, self._source.index, position)
             offsets = [offset for offset, _ in found][: self._dice.randint(1, self._most)]
