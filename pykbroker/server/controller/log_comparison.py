@@ -2,7 +2,7 @@
 
 A record counts as committed when all in sync have it, on the disk or not. Machines that stop lose what was not flushed,
 each another part; and whoever leads has the others cut their logs to its own. So the controller elects nobody at first, and
-asks those that are back for the ends of their logs. It decides when all replicas have answered, and after LONGEST_WAIT_S
+asks those that are back for the ends of their logs. It decides when all replicas have answered, and after a time
 with what is known by then. Of two logs the one with the later leader epoch in its last record goes on further, or else the
 longer one: it has every committed record that any of them has. That holds for replicas outside the ISR, too. They may have
 left it moments before the last machine in it stopped.
@@ -77,10 +77,8 @@ class LogComparison:
             await trio.sleep(ASKED_EACH_S)
 
     def _tell(self, new: Collection[PartitionImage]) -> None:
-        missing = {
-            each for partition in new for each in partition.replicas
-        } - self._metadata.image.brokers.keys()
-        if missing:
+        holders = {each for partition in new for each in partition.replicas}
+        if missing := holders - self._metadata.image.brokers.keys():
             logger.warning(
                 "%d partitions wait for a leader, for up to %d s: machines have stopped, and brokers that are not back may"
                 " have records that others have lost: %s",
