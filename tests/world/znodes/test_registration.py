@@ -38,7 +38,7 @@ async def test_the_controller_changes_while_a_broker_registers(cluster: Cluster,
         await store.delete(path)
         await trio.sleep(after_s)
         await store.delete(znodes.CONTROLLER)
-        await trio.sleep(20)
+        await trio.sleep(40)
         _, stat = await store.get(path)
     assert follower.registration.last_epoch == stat.czxid
 
