@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from pykbroker.core.controller.leader_election import whole_replicas
 
 # Leader epoch of an order that belongs to a topic's deletion (LeaderAndIsr.EpochDuringDelete).
 DURING_DELETE = -2
@@ -91,7 +92,9 @@ def may_be_given(order: HoldReplica, broker: BrokerImage) -> bool:
     before the election that follows from it is written.
     """
     partition = order.partition
-    return partition.leader != broker.id or partition.whole.get(broker.id) in (None, broker.log_life)
+    if partition.leader != broker.id or broker.id not in partition.whole:
+        return True
+    return broker.id in whole_replicas(partition, {broker.id: broker.log_life})
 
 
 def holds_any(broker_id: int, topic: TopicImage) -> bool:

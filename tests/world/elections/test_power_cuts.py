@@ -209,3 +209,16 @@ async def test_who_is_back_without_its_records_is_not_told_to_lead_before_the_el
         controller.metadata.swap(controller.metadata.image._replace(brokers=brokers))
         await trio.sleep(5)
         assert not cluster.brokers[leader].replicas.partition("t", 0).is_leader
+
+
+@on_cluster(SETTINGS)
+async def test_the_only_replica_is_told_to_lead_whatever_it_has_lost(cluster: Cluster) -> None:
+    await cluster.create("t")
+    alone = cluster.others(cluster.controller)[0]
+    await cluster.move("t", alone)
+    await cluster.until(lambda: cluster.partition("t").replicas == (alone,))
+    cluster.host(alone).crash()
+    cluster.kill(alone)
+    await cluster.start(alone)
+    await cluster.produce("t", b"one")
+    assert await cluster.values("t") == [b"one"]
