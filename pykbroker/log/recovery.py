@@ -341,10 +341,13 @@ class Loader:
         """Whether a segment goes on where the one before it ends.
 
         A machine may lose the last writes to one file and keep a later file. What is behind the hole goes too: a log
-        is all or a first part of what was written to it, on that replicas rely. Compaction makes holes of its own.
+        is all or a first part of what was written to it, on that replicas rely. Compaction makes holes of its own,
+        but none before a segment without a batch: it keeps the last one that it has looked at.
         """
         base = segment.base_offset
-        return base == end_offset or (self.compacted and base > end_offset)
+        if self.compacted and base > end_offset:
+            return next(scan(segment.handle.open(), 0, segment.size, verify=True), None) is not None
+        return base == end_offset
 
     def _save_snapshot(self, loaded: RecoveredLog, offset: int) -> None:
         """Writes the producers as they are before a segment, so that the next recovery of it does not look further back."""

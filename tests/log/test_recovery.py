@@ -339,3 +339,14 @@ def test_a_hole_between_segments_ends_the_log_unless_compaction_makes_holes(
     log = open_log(disk, **options)
     assert first_offsets(log) == ([0, 3, 6] if policy == "delete" else [0, 3, 6, 12, 15, 18, 21])
     assert log.log_end_offset == (9 if policy == "delete" else 24)
+
+
+def test_no_compaction_leaves_a_hole_before_an_empty_segment(disk: Any, open_log: Callable[..., Log]) -> None:
+    """A follower would go on behind it, without those records. Seed 30 of the simulation found it."""
+    options = {"segment_bytes": 450, "cleanup_policy": ("compact",)}
+    log = open_log(disk, **options)
+    fill(log)
+    log.abandon()
+    del data_of(disk, "/d/t-0/00000000000000000012.log")[len(BATCHES[0]) :]
+    del data_of(disk, "/d/t-0/00000000000000000018.log")[41:]
+    assert open_log(disk, **options).log_end_offset == 15
