@@ -316,6 +316,13 @@ class Cluster:
         answer = await self.ask_controller("DeleteTopics", 5, topic_names=[topic], timeout_ms=10_000)
         assert [each.error_code for each in answer.responses] == [0], answer
 
+    async def lead_beside_controller(self, topic: str) -> int:
+        """Has another broker than the controller lead partition 0, by the next balance at the latest; which one."""
+        leader = self.others(self.controller)[0]
+        await self.move(topic, leader, *self.others(leader))
+        await self.until(lambda: self.partition(topic, known_by=leader).leader == leader, 400)
+        return leader
+
     async def move(self, topic: str, *replicas: int) -> None:
         """Orders it for partition 0."""
         partition = ReassignablePartition(partition_index=0, replicas=list(replicas))

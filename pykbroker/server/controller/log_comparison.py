@@ -2,8 +2,9 @@
 
 A record counts as committed when all in sync have it, on the disk or not. Machines that stop lose what was not flushed,
 each another part; and whoever leads has the others cut their logs to its own. So the controller elects nobody at first, and
-asks those that are back for the ends of their logs. It decides when all replicas have answered, and after a time
-with what is known by then. Of two logs the one with the later leader epoch in its last record goes on further, or else the
+asks those that are back for the ends of their logs. It decides when all replicas have answered, and after LONGEST_WAIT_S
+with what is known by then; after FOR_MORE_S where a broker has told of a longer log, and is away again.
+Of two logs the one with the later leader epoch in its last record goes on further, or else the
 longer one: it has every committed record that any of them has. That holds for replicas outside the ISR, too. They may have
 left it moments before the last machine in it stopped.
 

@@ -40,9 +40,7 @@ logger = get_logger(__name__)
 SOON_S, PAUSE_S = 1.0, 60.0  # after a change, and between two writes at most
 # The pause goes by the size of the copy, and not by how long it took: a disk or a server that was slow once says nothing.
 BYTES_PER_S = 20_000
-LONGEST_END_S = (
-    15.0  # of a stop, where the store is slow: without its last note a broker cannot tell older znodes
-)
+LONGEST_END_S = 15.0  # of a stop, where the store is slow: older znodes are told by the last note
 
 
 class Doubt(NamedTuple):

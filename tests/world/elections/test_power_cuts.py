@@ -193,11 +193,9 @@ async def test_who_is_back_without_its_records_is_not_told_to_lead_before_the_el
 ) -> None:
     """Its followers would cut their logs to its own. Seed 8900 of the simulation found it."""
     await cluster.create("t")
-    leader = cluster.others(cluster.controller)[0]
-    await cluster.move("t", leader, *cluster.others(leader))
+    leader = await cluster.lead_beside_controller("t")
     await cluster.until_in_sync("t")
     controller = cluster.brokers[cluster.controller]
-    await controller.controller.elect_leaders(None)
     await trio.sleep(10)
     await cluster.produce("t", *VALUES)
     # The controller decides nothing for a while, and learns only who is registered.

@@ -106,9 +106,7 @@ async def test_a_leader_whose_registration_was_deleted_acknowledges_only_what_is
 ) -> None:
     """Its session lasts, and the controller's orders do not reach it."""
     await cluster.create("t")
-    leader = cluster.others(cluster.controller)[0]
-    await cluster.move("t", leader, *cluster.others(leader))
-    await cluster.until(lambda: cluster.partition("t", known_by=leader).leader == leader, 400)
+    leader = await cluster.lead_beside_controller("t")
     for other in cluster.others(leader):
         cluster.cut(leader, other)
     async with by_hand(cluster) as store:
@@ -205,9 +203,7 @@ async def test_a_leader_that_reaches_no_other_broker_tells_none_that_it_is_out_o
     """Its session lasts, and others may be given its partitions any moment. Seed 1521 of the simulation found it."""
     await cluster.create("t")
     await cluster.until_in_sync("t")
-    leader = next(each for each in range(3) if each != cluster.controller)
-    await cluster.move("t", leader, *cluster.others(leader))
-    await cluster.until(lambda: cluster.partition("t", known_by=leader).leader == leader, 400)
+    leader = await cluster.lead_beside_controller("t")
     for other in cluster.others(leader):
         cluster.cut(leader, other)
     await cluster.until(cluster.brokers[leader].replicas.partition("t", 0).is_cut_off)
