@@ -8,6 +8,7 @@ Skipped, with the reason, where Java or the jars are missing.
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -48,8 +49,23 @@ class Shared(Serve):
         return None
 
 
-async def make_controller(zookeeper: Serve, broker_id: int) -> None:
-    """Have elections until this broker has won one."""
+def make_controller(zookeeper: Serve, broker_id: int, pids: Mapping[int, int]) -> None:
+    """One election, while the other brokers stand still. pids: of all brokers.
+
+    With several in a row, Kafka's brokers take over side by side, and the last one gives up when they meet at /feature.
+    """
+    others = [pid for each, pid in pids.items() if each != broker_id]
+    try:
+        for pid in others:
+            os.kill(pid, signal.SIGSTOP)
+        trio.run(depose_others, zookeeper, broker_id)
+    finally:
+        for pid in others:
+            os.kill(pid, signal.SIGCONT)
+
+
+async def depose_others(zookeeper: Serve, broker_id: int) -> None:
+    """Returns when /controller is this broker's."""
     store = ClientStore(zookeeper.bootstrap, timeout_ms=10_000, random_bytes=os.urandom)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.run)
@@ -115,7 +131,8 @@ def take_away(address: tuple[str, int], topic: str, logs: Path) -> None:
     with Client(address) as client:
         topics = [ReassignableTopic(name=topic, partitions=[moved])]
         answer = client.call("AlterPartitionReassignments", 0, topics=topics, timeout_ms=10_000)
-        assert (answer.error_code, answer.responses[0].partitions[0].error_code) == (0, 0)
+        assert answer.error_code == 0, answer
+        assert answer.responses[0].partitions[0].error_code == 0
         eventually(lambda: not [*logs.glob(f"{topic}-1")], LONGEST_S)
         assert [*logs.glob(f"{topic}-0")]
         answer = client.call("DeleteTopics", 5, topic_names=[topic], timeout_ms=5000)
@@ -175,8 +192,9 @@ def test_each_leads_follows_and_controls(tmp_path: Path) -> None:
             host, _, port = kafka.bootstrap.rpartition(":")
             addresses[number] = host, int(port)
         share_acls(addresses)
+        pids = {OURS: ours.process.pid} | {number: kafka.pid for number, kafka in kafkas.items()}
         for controller in BROKERS:
-            trio.run(make_controller, zookeeper, controller)
+            make_controller(zookeeper, controller, pids)
             create(addresses[controller], f"t{controller}")
             for leader in BROKERS:
                 write(addresses[leader], f"t{controller}", leader)

@@ -108,7 +108,7 @@ def test_the_other_one_leads(tmp_path: Path) -> None:
         addresses = {OURS: ours.address, THEIRS: (host, int(port))}
 
         for controller in (THEIRS, OURS):
-            trio.run(make_controller, zookeeper, controller)
+            make_controller(zookeeper, controller, {OURS: ours.process.pid, THEIRS: theirs.pid})
             fail_at_ours(ours, addresses, controller)
 
         create(addresses[OURS], "theirs", THEIRS, OURS)
