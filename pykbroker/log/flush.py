@@ -97,6 +97,7 @@ class FlushedLog:
         self.segments = loaded.segments
         self.epochs = loaded.epochs
         self.producers = loaded.producers
+        self._ends = loaded.ends
         self.log_end_offset = loaded.log_end_offset
         self.recovery_point = loaded.recovery_point
         self.cuts = 0
@@ -171,6 +172,7 @@ class FlushedLog:
         if job.done:
             if job.cuts == self.cuts:  # else other records may stand there by now
                 self.recovery_point = max(self.recovery_point, job.upto)
+                self._ends.forget_flushed(self.recovery_point)
         else:
             self._directory_changed = self.epochs.unsynced = True
             self._is_id_durable = False

@@ -34,6 +34,7 @@ from pykbroker.log.segment import (
     SegmentLimits,
     offset_name,
 )
+from pykbroker.log.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.machine.files import File
 from pykbroker.program_log import get_logger
 from wire.records import batch as batches
@@ -61,6 +62,7 @@ class RecoveredLog:
 
     segments: list[Segment]
     epochs: LeaderEpochs
+    ends: SegmentEnds
     producers: ProducerState
     log_start_offset: int
     log_end_offset: int
@@ -92,8 +94,9 @@ class Loader:
         if not self.is_new:
             self._list_names()
         epochs = LeaderEpochs(self.pool.files, self.directory)
+        ends = SegmentEnds(self.pool.files, self.directory, self._offsets_of(END_SUFFIX))
         if not self.names:
-            loaded = RecoveredLog([], epochs, ProducerState(), log_start_offset, 0, recovery_point)
+            loaded = RecoveredLog([], epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
             self._begin_at(loaded, log_start_offset)
             self._tell_lost(loaded, recovery_point)
             return loaded
@@ -109,9 +112,8 @@ class Loader:
         if not clean and not epochs.epochs and any(segment.size for segment in segments):
             # The file was replaced shortly before the machine stopped, and lost its content.
             recovery_point = 0
-        loaded = RecoveredLog(
-            segments, epochs, ProducerState(), log_start_offset, 0, recovery_point, self._snapshots()
-        )
+        loaded = RecoveredLog(segments, epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
+        loaded.snapshots = self._offsets_of(SNAPSHOT_SUFFIX)
         loaded.changed = swapped
         if not segments:
             self._begin_anew(loaded, log_start_offset)
@@ -185,11 +187,9 @@ class Loader:
             if orphan or name.endswith(LEFTOVERS):
                 self.pool.files.unlink(f"{self.directory}/{name}")
 
-    def _snapshots(self) -> list[int]:
+    def _offsets_of(self, suffix: str) -> list[int]:
         return sorted(
-            int(name[:DIGITS])
-            for name in self.names
-            if name[DIGITS:] == SNAPSHOT_SUFFIX and name[:DIGITS].isdigit()
+            int(name[:DIGITS]) for name in self.names if name[DIGITS:] == suffix and name[:DIGITS].isdigit()
         )
 
     def _remove_snapshot(self, loaded: RecoveredLog, offset: int) -> None:
@@ -212,6 +212,7 @@ class Loader:
         for snapshot in list(loaded.snapshots):
             self._remove_snapshot(loaded, snapshot)
         loaded.epochs.truncate_end(0)
+        loaded.ends.truncate_end(0)
         self._begin_at(loaded, offset)
 
     def _begin_at(self, loaded: RecoveredLog, offset: int) -> None:
@@ -312,7 +313,7 @@ class Loader:
         unsaved_bytes = 0
         for number in range(first, len(segments)):
             segment = segments[number]
-            if number > first and not self._follows(segment, loaded.log_end_offset):
+            if number > first and not self._follows(segment, loaded):
                 damage.note(f"the next segment begins at {segment.base_offset}")
                 self._drop_after(loaded, number - 1, damage)
                 break
@@ -328,6 +329,7 @@ class Loader:
                 with suppress(OSError):  # a log can be read on a full disk; the next flush writes the indexes
                     segment.seal()
         damage.report(loaded.log_end_offset)
+        loaded.ends.truncate_end(loaded.log_end_offset)
         if flushed_upto > loaded.log_end_offset and flushed_upto in loaded.snapshots:
             self._remove_snapshot(loaded, flushed_upto)
         with suppress(OSError):
@@ -337,16 +339,16 @@ class Loader:
             is_same = segments[first].adopt_indexes() and not (epochs.unsaved or epochs.unsynced)
             loaded.changed = not is_same or loaded.truncated_bytes > 0
 
-    def _follows(self, segment: Segment, end_offset: int) -> bool:
+    def _follows(self, segment: Segment, loaded: RecoveredLog) -> bool:
         """Whether a segment goes on where the one before it ends.
 
         A machine may lose the last writes to one file and keep a later file. What is behind the hole goes too: a log
-        is all or a first part of what was written to it, on that replicas rely. Compaction makes holes of its own,
-        but none before a segment without a batch: it keeps the last one that it has looked at.
+        is all or a first part of what was written to it, on that replicas rely. Compaction makes holes of its own
+        (segment_ends.py).
         """
-        base = segment.base_offset
+        base, end_offset = segment.base_offset, loaded.log_end_offset
         if self.compacted and base > end_offset:
-            return next(scan(segment.handle.open(), 0, segment.size, verify=True), None) is not None
+            return not loaded.ends.has_lost(end_offset, base)
         return base == end_offset
 
     def _save_snapshot(self, loaded: RecoveredLog, offset: int) -> None:

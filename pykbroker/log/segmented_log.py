@@ -81,6 +81,8 @@ class SegmentedLog(FlushedLog):
         try:
             if old.size:
                 old.seal()
+                if self.settings.is_compacted and self.recovery_point < self.log_end_offset:
+                    self._ends.note(self.log_end_offset)
                 self._bytes_since_snapshot += old.size
                 if self.producers.is_snapshot_due(self._bytes_since_snapshot):
                     self._take_snapshot(base_offset)
@@ -192,11 +194,13 @@ class SegmentedLog(FlushedLog):
         self.recovery_point = min(self.recovery_point, end_offset)
         self.cleaned_upto = min(self.cleaned_upto, end_offset)
         self.epochs.truncate_end(end_offset)
+        self._ends.truncate_end(end_offset)
         self._directory_changed = True
         self._set_roll_time()
         loaded = RecoveredLog(
-            self.segments, self.epochs, self.producers, self.log_start_offset, end_offset, 0, self._snapshots
+            self.segments, self.epochs, self._ends, self.producers, self.log_start_offset, end_offset, 0
         )
+        loaded.snapshots = self._snapshots
         Loader(self.pool, self.path, self._limits, 0).load_producers(loaded, end_offset, trust_absence=False)
         self.producers = loaded.producers
         self._unsynced_snapshots = [

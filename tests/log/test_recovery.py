@@ -327,26 +327,70 @@ def test_preallocation_is_given_back(disk: Any, open_log: Callable[..., Log]) ->
 
 
 @pytest.mark.parametrize("policy", ["delete", "compact"])
-def test_a_hole_between_segments_ends_the_log_unless_compaction_makes_holes(
+def test_a_segment_that_has_lost_its_end_ends_the_log(
     disk: Any, open_log: Callable[..., Log], policy: str
 ) -> None:
-    """A machine's crash may take the end of one file and leave the next file."""
+    """A machine's crash may take the end of one file and leave the next file. A follower would go on behind the hole."""
     options = {"segment_bytes": 450, "cleanup_policy": (policy,)}
     log = open_log(disk, **options)
     fill(log)
     log.abandon()
+    open_log(disk, **options).abandon()  # a process that is killed leaves as much to be lost
     del data_of(disk, "/d/t-0/00000000000000000006.log")[len(BATCHES[0]) :]
     log = open_log(disk, **options)
-    assert first_offsets(log) == ([0, 3, 6] if policy == "delete" else [0, 3, 6, 12, 15, 18, 21])
-    assert log.log_end_offset == (9 if policy == "delete" else 24)
+    assert (first_offsets(log), log.log_end_offset) == ([0, 3, 6], 9)
 
 
-def test_no_compaction_leaves_a_hole_before_an_empty_segment(disk: Any, open_log: Callable[..., Log]) -> None:
-    """A follower would go on behind it, without those records. Seed 30 of the simulation found it."""
-    options = {"segment_bytes": 450, "cleanup_policy": ("compact",)}
-    log = open_log(disk, **options)
-    fill(log)
+COMPACTED = {"segment_bytes": 450, "cleanup_policy": ("compact",)}
+
+
+def follow(log: Log, *offsets: int) -> None:
+    """As a follower, a batch of three records at each of these."""
+    for offset in offsets:
+        log.append_as_follower(offset.to_bytes(8, "big") + bytes(BATCHES[0][8:]), 1000)
+
+
+def noted_ends(disk: Any) -> list[int]:
+    return sorted(int(name[:20]) for name, _ in disk.listdir("/d/t-0") if name.endswith(".end"))
+
+
+@pytest.mark.parametrize(("batches_left", "found"), [(2, [0, 3, 10, 13, 20]), (1, [0, 3, 10])])
+def test_the_holes_of_a_compacted_leader_are_told_from_lost_records(
+    disk: Any, open_log: Callable[..., Log], batches_left: int, found: list[int]
+) -> None:
+    log = open_log(disk, **COMPACTED)
+    follow(log, 0, 3, 10, 13, 20)
     log.abandon()
-    del data_of(disk, "/d/t-0/00000000000000000012.log")[len(BATCHES[0]) :]
-    del data_of(disk, "/d/t-0/00000000000000000018.log")[41:]
-    assert open_log(disk, **options).log_end_offset == 15
+    del data_of(disk, "/d/t-0/00000000000000000010.log")[batches_left * len(BATCHES[0]) :]
+    assert first_offsets(open_log(disk, **COMPACTED)) == found
+
+
+def test_a_flushed_log_has_no_notes_and_its_holes_are_those_of_compaction(
+    disk: Any, open_log: Callable[..., Log]
+) -> None:
+    """So is a log of Apache Kafka, or of an older commit, of which no checkpoint tells."""
+    log = open_log(disk, **COMPACTED)
+    fill(log)
+    assert noted_ends(disk) == [6, 12, 18]
+    log.flush()
+    assert noted_ends(disk) == []
+    log.abandon()
+    del data_of(disk, "/d/t-0/00000000000000000006.log")[len(BATCHES[0]) :]
+    assert first_offsets(open_log(disk, **COMPACTED)) == [0, 3, 6, 12, 15, 18, 21]
+
+
+@pytest.mark.parametrize("cut_by", ["its leader", "a recovery"])
+def test_a_log_that_was_cut_may_have_a_hole_where_a_segment_ended(
+    disk: Any, open_log: Callable[..., Log], cut_by: str
+) -> None:
+    log = open_log(disk, **COMPACTED)
+    fill(log)
+    if cut_by == "its leader":
+        log.truncate_to(9)
+    else:
+        log.abandon()
+        del data_of(disk, "/d/t-0/00000000000000000006.log")[len(BATCHES[0]) :]
+        log = open_log(disk, **COMPACTED)
+    follow(log, 10, 20)
+    log.abandon()
+    assert first_offsets(open_log(disk, **COMPACTED)) == [0, 3, 6, 10, 20]
