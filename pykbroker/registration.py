@@ -196,7 +196,7 @@ class Registration:
                     self._orders.lead_nothing()
                     await broker_registration.prepare(self._store, cluster_id, self._clock)
                     await self._znodes_check.put_in(doubt)
-                self._orders.may_lead()
+                self._orders.lead_again()
                 await self._register(cluster_id, died=False)
                 self._orders.repeat(self._metadata.image)
                 return

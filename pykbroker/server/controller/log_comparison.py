@@ -81,10 +81,11 @@ class LogComparison:
         holders = {each for partition in new for each in partition.replicas}
         if missing := holders - self._metadata.image.brokers.keys():
             logger.warning(
-                "%d partitions wait for a leader, for up to %d s: machines have stopped, and brokers that are not back may"
-                " have records that others have lost: %s",
+                "%d partitions wait for a leader, for %d s, or %d s if a longer log is told of: machines have stopped, and"
+                " brokers that are not back may have records that others have lost: %s",
                 len(new),
                 LONGEST_WAIT_S,
+                FOR_MORE_S,
                 sorted(missing),
             )
 

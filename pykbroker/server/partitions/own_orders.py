@@ -46,7 +46,7 @@ class OwnOrders:
             if each.followers is not None:
                 each.give_up_leading()
 
-    def may_lead(self) -> None:
+    def lead_again(self) -> None:
         """Before the broker registers anew, after which the controller tells it everything."""
         self._replicas.leads_nothing = False
 

@@ -232,9 +232,7 @@ class Replicas:
         name, index = order.topic, order.partition.index
         held = self._topics.get(name, {}).get(index)
         if held is not None:
-            held.become(order.partition)
-            if self.leads_nothing and held.followers is not None:
-                held.give_up_leading()
+            self._become(held, order.partition)
             self._follow_leader(held)
             if held.awaits_flush:
                 self.settings.flush_times_changed.set()
@@ -243,6 +241,11 @@ class Replicas:
         else:
             self._take_resting(name, index)  # what was to be done until now
             self._add(order)
+
+    def _become(self, partition: Partition, image: PartitionImage) -> None:
+        partition.become(image)
+        if self.leads_nothing and partition.followers is not None:
+            partition.give_up_leading()
 
     def _may_rest(self, order: HoldReplica) -> bool:
         """Whether nothing has to be done for a replica before somebody asks for it: its log was there at the start, or it is
@@ -297,7 +300,7 @@ class Replicas:
         partitions = self._topics.setdefault(name, {})
         self._by_id[topic_id] = partitions
         partitions[image.index] = partition
-        partition.become(image)
+        self._become(partition, image)
         partition.tell_failure = self._disk_failed
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.added(partition)

@@ -11,6 +11,7 @@ import trio.testing
 from pykbroker.core.replication.replica_orders import DURING_DELETE, Orders, StopReplica, orders_for
 from pykbroker.log.checkpoints import parse_partition_metadata
 from pykbroker.server.partitions import partition_settings
+from pykbroker.server.partitions.own_orders import OwnOrders
 from tests.server.coordinators.test_in_turns import watched
 from tests.server.data_path import BROKER_ID, CLIENT, DataPath, append, batch, code, topic, topic_id, values
 from wire.errors import ErrorCode
@@ -63,6 +64,21 @@ def test_replica_taken_away_is_closed_and_deleted(broker: DataPath) -> None:
     broker.change("t", replicas=(1,), isr=(1,), leader=1, leader_epoch=1)
     assert code(broker.partition, "t", 0) == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert not broker.log_dirs.logs
+
+
+def test_nothing_is_led_with_others_while_the_logs_tell_how_far_they_go(broker: DataPath) -> None:
+    """Neither what was led before, nor what is ordered meanwhile. Nobody else could lead an only replica."""
+    shared = {"replicas": (BROKER_ID, 1)}
+    broker.have(topic("before", **shared))
+    orders = OwnOrders(BROKER_ID, broker.replicas)
+    orders.lead_nothing()
+    broker.change("before", leader_epoch=1)
+    broker.have(topic("meanwhile", **shared), topic("alone"))
+    names = "before", "meanwhile", "alone"
+    assert [broker.partition(name).is_leader for name in names] == [False, False, True]
+    orders.lead_again()
+    orders.repeat(broker.metadata.image._replace(controller_id=BROKER_ID))
+    assert [broker.partition(name).is_leader for name in names] == [True, True, True]
 
 
 def test_replica_that_was_stopped_before_is_deleted(broker: DataPath) -> None:
