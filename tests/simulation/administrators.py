@@ -22,7 +22,7 @@ from pykbroker.log.log_names import STRAY
 from tests.simulation.clients import Producer
 from tests.simulation.histories import History, check
 from tests.simulation.patient import PAUSE_S, Patient
-from tests.simulation.scenes import Scene, Surprise
+from tests.simulation.scenes import ALONE, Scene, Surprise
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import ReassignablePartition, ReassignableTopic
 from wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
@@ -164,7 +164,7 @@ class Administrator(Patient):
         while known is None or not known.topics:
             await trio.sleep(PAUSE_S)
             known = await self.ask(self._dice.randrange(3), "Metadata", 9, topics=None)
-        return self._dice.choice(sorted({each.name for each in known.topics} - {*NAMES}))
+        return self._dice.choice(sorted({each.name for each in known.topics} - {*NAMES, ALONE}))
 
     async def _move(self, replicas: list[int], topics: Iterable[str]) -> None:
         """All partitions of each topic."""

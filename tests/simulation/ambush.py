@@ -116,6 +116,13 @@ class Ambush:
         with trio.fail_after(START_S):
             await self._cluster.start(victim)
 
+    async def hand_over(self, victim: int) -> None:
+        """It is stopped, so that others lead at once, and is started again."""
+        self._heal()
+        await self._cluster.stop(victim)
+        with trio.fail_after(START_S):
+            await self._cluster.start(victim)
+
     async def reboot(self, victim: int) -> None:
         """It loses power, if others have all that is committed, is started at once, and does not reach a broker."""
         self._cluster.kill(victim, None if is_needed(self._cluster, victim) else self._dice)
@@ -148,15 +155,17 @@ class Kind(NamedTuple):
     topic: str = TOPIC
 
 
-TROUBLES = (Ambush.restart, Ambush.reboot, Ambush.stall, Ambush.stall, Ambush.go_on)
+TROUBLES = (Ambush.restart, Ambush.hand_over, Ambush.reboot, Ambush.stall, Ambush.stall, Ambush.go_on)
 KINDS = (
     Kind(("AlterPartition",), OUTSIDER, Ambush.reboot, 2),
     Kind(("AlterPartition",), ANYBODY, Ambush.stall),
     Kind(("AlterPartition", "UpdateMetadata", "LeaderAndIsr"), ANYBODY, Ambush.stall),
     Kind(("AlterPartition", "UpdateMetadata", "LeaderAndIsr"), FOLLOWER, Ambush.restart, 2),
     Kind(("LeaderAndIsr", "UpdateMetadata", "StopReplica"), ANYBODY, Ambush.restart),
-    Kind(("Fetch",), LEADER, Ambush.restart, 3),
-    Kind(("WriteTxnMarkers",), SENDER, Ambush.restart, 8, TRANSACTION_STATE_TOPIC),
+    Kind(("Fetch",), LEADER, Ambush.restart, 2),
+    Kind(("Fetch",), LEADER, Ambush.hand_over, 2),
+    Kind(("WriteTxnMarkers",), SENDER, Ambush.restart, 4, TRANSACTION_STATE_TOPIC),
+    Kind(("WriteTxnMarkers",), SENDER, Ambush.hand_over, 4, TRANSACTION_STATE_TOPIC),
     Kind(("AddPartitionsToTxn",), ANYBODY, Ambush.go_on, 8, TRANSACTION_STATE_TOPIC),
     Kind(("WriteShareGroupState",), SENDER, Ambush.restart, 8, SHARE_GROUP_STATE_TOPIC),
 )

@@ -22,7 +22,7 @@ import trio
 from pykbroker.core.cluster.znodes import parse_topic, state_path, topic_path
 from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
-from tests.simulation.scenes import TOPIC, Surprise
+from tests.simulation.scenes import ALONE, TOPIC, Surprise
 from tests.world.cluster import Cluster
 
 DEAD_S = 4.0  # after which nobody can have heard of who was killed
@@ -73,7 +73,7 @@ class CommittedWatch:
         for broker_id, broker in self._cluster.alive.items():
             for each in broker.replicas:
                 place = each.topic_id, each.index
-                if places is None or place in places:
+                if each.topic != ALONE and (places is None or place in places):
                     running.setdefault(place, {})[broker_id] = each
         if (
             places is None
@@ -185,7 +185,8 @@ def is_needed(cluster: Cluster, broker_id: int) -> bool:
     """Is it in sync somewhere without another one that runs?"""
     return any(
         broker_id in state["isr"] and not {*in_sync(cluster, state)} - {broker_id}
-        for _, _, state in partition_states(cluster)
+        for topic, _, state in partition_states(cluster)
+        if topic != ALONE
     )
 
 

@@ -27,7 +27,7 @@ GROUP = "copiers"
 COPY, PARTITIONS = "copy", 2
 MOST = 30  # records of a transaction
 TIMEOUT_S = 15.0
-ABORTED, ZOMBIES = 0.3, 0.3  # how often
+ABORTED, ZOMBIES, HANGS_UP = 0.3, 0.3, 0.3  # how often
 # Each run has one of these: a habit that all runs had would keep some days from ever coming.
 TOO_SLOW, GIVEN_UP, OLDER = (0.0, 0.0, 0.05, 0.1), (0.0, 0.2, 0.6), (0.0, 0.5, 1.0, 1.0)  # how often
 LONGEST_LIFE_S = (10, 20, 200)
@@ -84,6 +84,7 @@ class Copying:
         with life:
             while number == self._latest:
                 producer = Producer(self._cluster, "copier", older=is_older)
+                producer.hangs_up = self._dice.random() < HANGS_UP
                 await self._begin(producer)
                 self._say(f"{name} is producer {producer.id}-{producer.epoch}")
                 began = trio.current_time()

@@ -73,8 +73,10 @@ disk is that of a while ago, or the server of the znodes is the victim, or must 
 VOTES = 0.5  # how often they do, where the plan has no others
 UNNOTICED = "held up"  # others come while it lasts, and meet what it has made late
 AMBUSH = "ambush"  # its troubles are short, and cost an ISR nothing unless followers are soon late
+AMBUSHED = "copies"  # most requests that brokers send each other are for its transactions
 # How often.
-HAS_SETTING, IS_COMMON, IS_UNNOTICED, HAS_AMBUSH, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.35, 0.3, 0.2
+HAS_SETTING, IS_COMMON, IS_UNNOTICED, HAS_AMBUSH, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.45, 0.3, 0.2
+IS_AMBUSHED = 0.25
 
 DELAYS_S = (0.003, 0.003, 0.05, 0.3)  # the longest that a message takes while nothing is slow
 DISKS_S = (0.0, 0.0, 0.01, 0.1)  # the same for a disk that is written or synced
@@ -147,7 +149,14 @@ def plan_of(
         )
         for number, kind in enumerate(chosen, 1)
     )
-    taking_part = dice.sample(clients, min(len(clients), dice.choice((0, 1, 1, 2))))
+    taking_part = dice.sample(clients, min(len(clients), dice.choice((0, 1, 1, 1, 2))))
+    if (
+        AMBUSH in chosen
+        and AMBUSHED in clients
+        and AMBUSHED not in taking_part
+        and dice.random() < IS_AMBUSHED
+    ):
+        taking_part[:1] = [AMBUSHED]
     delay_s, disk_s = dice.choice(DELAYS_S), dice.choice(DISKS_S)
     settings = {
         name: value

@@ -13,6 +13,7 @@ from pykbroker.core.cluster.image import NOTHING
 from tests.world.cluster import Cluster
 
 TOPIC = "t"  # to which somebody writes in each run
+ALONE = "alone"  # whose partitions have one replica: what is promised of replicas is not said of it
 
 BROKERS = range(3)
 START_S = 120.0  # within which a broker serves, also after a bad day
@@ -54,12 +55,14 @@ class Scene:
     pace: Pace = field(default_factory=Pace)
     took_back: bool = False
 
-    async def create(self, topic: str, partitions: int = 1, settings: Mapping[str, str] = NOTHING) -> None:
+    async def create(
+        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = NOTHING
+    ) -> None:
         """Returns when all brokers know it. Answers may be lost on the way, also before the first trouble."""
         with trio.fail_after(MADE_S):
             while not self.cluster.isr(topic):
                 with suppress(AssertionError):
-                    await self.cluster.create(topic, partitions, settings=settings)
+                    await self.cluster.create(topic, partitions, replicas, settings)
                 with suppress(trio.TooSlowError):
                     await self.cluster.until(lambda: bool(self.cluster.isr(topic)), QUIET_S)
 

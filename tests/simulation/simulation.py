@@ -39,11 +39,12 @@ from tests.simulation.durable import DurableWatch
 from tests.simulation.kinds import KINDS, LASTING
 from tests.simulation.lines import Lines
 from tests.simulation.links import Links
+from tests.simulation.loners import Loner
 from tests.simulation.losses import Losses
 from tests.simulation.members import SETTINGS as SHORT_SESSIONS
 from tests.simulation.members import Members
 from tests.simulation.plans import Plan
-from tests.simulation.scenes import TOPIC, Client, Scene, Surprise
+from tests.simulation.scenes import ALONE, BROKERS, TOPIC, Client, Scene, Surprise
 from tests.simulation.sharers import Sharing
 from tests.simulation.tables import SETTINGS as TABLE_SETTINGS
 from tests.simulation.tables import TABLE, Table
@@ -99,12 +100,18 @@ async def keeps_znodes(scene: Scene, producer: Producer) -> list[Client]:
     return [ZnodeUsers(scene)]
 
 
+async def writes_alone(scene: Scene, producer: Producer) -> list[Client]:
+    await scene.create(ALONE, len(BROKERS), replicas=1)
+    return [Loner(scene, index) for index in range(len(BROKERS))]
+
+
 async def administers(scene: Scene, producer: Producer) -> list[Client]:
     return [Administrator(scene)]
 
 
 CLIENTS: dict[str, Callable[[Scene, Producer], Awaitable[list[Client]]]] = {
-    each.__name__: each for each in (administers, commits, copies, joins, keeps_a_table, keeps_znodes, shares)
+    each.__name__: each
+    for each in (administers, commits, copies, joins, keeps_a_table, keeps_znodes, shares, writes_alone)
 }
 """Who may take part, by the names that a plan has for them. The first of them ends first: partitions move for him."""
 
@@ -212,6 +219,7 @@ class Simulation:
             return [
                 f"{topic.name}-{each.index}"
                 for topic in topics.values()
+                if topic.name != ALONE
                 for each in topic.partitions
                 if each.adding
                 or each.removing

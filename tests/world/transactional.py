@@ -41,10 +41,14 @@ class Refused(Exception):
 
 
 class Session:
-    """Questions to whoever can answer them now."""
+    """Questions to whoever can answer them now.
+
+    hangs_up: when it waits no longer for an answer. Else the broker does not notice, and goes on with the request.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
+        self.hangs_up = True
         self._known: dict[tuple[str, str, int], int] = {}  # coordinators, leaders, until one refuses
         self._clients: dict[int, Client] = {}  # that wait for no answer, by broker
 
@@ -56,7 +60,8 @@ class Session:
         try:
             answer = await client.ask(api, version, **fields)
         except BaseException:
-            await trio.aclose_forcefully(client)
+            if self.hangs_up:
+                await trio.aclose_forcefully(client)
             raise
         self._clients[broker_id] = client
         return answer
