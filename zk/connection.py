@@ -103,9 +103,9 @@ class Connection:
         self._ended |= ended
         return self._go_on(may_read=True)
 
-    def resume(self, at_once: bool) -> None:
-        """The disk has what was held back. at_once: it may be sent now, and not when it is this connection's turn."""
-        if self._go_on(may_read=False) if at_once else not self._closed:
+    def resume(self) -> None:
+        """The disk has what was held back."""
+        if self._go_on(may_read=False):
             self.transport.again()
 
     def _go_on(self, may_read: bool) -> bool:

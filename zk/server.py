@@ -19,6 +19,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import islice
 from typing import Any, NamedTuple
 
 import trio
@@ -38,7 +39,7 @@ logger = logging.getLogger(__name__)
 
 HANDSHAKE_S = 10.0  # a connection must have asked for a session by then, and has half of it at least
 # Connections whose answers the disk has, and that go on together; when there are more, others come in between.
-RESUMED_AT_ONCE = 100
+RESUMED_AT_ONCE = 64
 ACCEPT_PAUSE_S = 0.1  # after the process ran out of file descriptors
 
 
@@ -113,6 +114,7 @@ class Server:
         self._by_session: dict[int, Connection] = {}
         self._by_ip: Counter[str] = Counter()
         self._held: dict[Connection, None] = {}  # what they have to say waits for the disk
+        self._resumable: dict[Connection, None] = {}  # the disk has it, and they wait for their turn
         self._start_blocking = start_blocking or self._start_in_task
         self._nursery: trio.Nursery
 
@@ -243,8 +245,22 @@ class Server:
             del self._held[connection]
         if self._held:
             self._sync()
-        for number, connection in enumerate(ready):
-            connection.resume(at_once=number < RESUMED_AT_ONCE)
+        for connection in ready[:RESUMED_AT_ONCE]:
+            connection.resume()
+        if rest := ready[RESUMED_AT_ONCE:]:
+            if not self._resumable:
+                self._nursery.start_soon(self._resume_rest)
+            self._resumable.update(dict.fromkeys(rest))
+
+    async def _resume_rest(self) -> None:
+        """A change of a znode that thousands watch is as many writes to sockets."""
+        while self._resumable:
+            await trio.lowlevel.checkpoint()
+            some = list(islice(self._resumable, RESUMED_AT_ONCE))
+            for connection in some:
+                del self._resumable[connection]
+            for connection in some:
+                connection.resume()
 
     # -- sessions
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -166,7 +167,7 @@ async def test_a_disk_that_fails_ends_the_server_and_nothing_is_acknowledged() -
         assert not house.server.connections
 
 
-async def test_many_are_told_of_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_are_told_of_one_write_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zk.server.RESUMED_AT_ONCE", 2)
     async with open_house() as house:
         clients = [await raw(house) for _ in range(20)]
@@ -174,6 +175,11 @@ async def test_many_are_told_of_one_write(monkeypatch: pytest.MonkeyPatch) -> No
             assert await client.ask(Op.EXISTS, schemas.ReadRequest, path="/a", watch=True) == NoNode.code
         await create(clients[0], "/b")
         house.database.submit(Create("/a"), clients[0].session_id)
+        untold = [len(clients)]  # whenever it is this task's turn
+        while untold[-1]:
+            await trio.lowlevel.checkpoint()
+            untold.append(sum(each.unsent for each in house.server.connections))
+        assert max(before - after for before, after in pairwise(untold)) <= 4
         for client in clients:
             assert (await client.reply())[0] == proto.XID_EVENT
 
