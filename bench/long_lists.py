@@ -10,15 +10,12 @@ client asks for the metadata of one topic, again and again. Rows in which it wai
 from __future__ import annotations
 
 import argparse
-import select
-import subprocess
-import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any
 
-import peers  # noqa: F401  # makes the harness importable
+from bystander import KNOWN, bystander
 
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker_conformance.harness import rawwire
@@ -32,7 +29,6 @@ MOST_ELEMENTS = 2_000_000
 SAMPLE = 3_000  # elements, to find out how long they are
 PATIENCE_S = 60.0
 LONG_MS = 50.0
-KNOWN = "known"
 NUMBERS = (schema.Int32, schema.Int64, schema.Uint32)
 
 Path = tuple[str, ...]
@@ -97,35 +93,9 @@ def longest(api: Api, path: Path, differ: bool) -> tuple[int, bytes]:
     return count, frame(api, path, count, differ)
 
 
-def bystand(bootstrap: str) -> None:
-    """For each line of the standard input: the longest wait since the last one, in ms."""
-    asked = rawwire.metadata_request(1, KNOWN)
-    with closing(rawwire.connect(bootstrap, PATIENCE_S)) as sock:
-        worst = 0.0
-        while True:
-            if select.select([sys.stdin], [], [], 0)[0]:
-                if not sys.stdin.readline():
-                    return
-                print(worst * 1e3, flush=True)
-                worst = 0.0
-            begin = time.perf_counter()
-            sock.sendall(asked)
-            rawwire.read_frame(sock)
-            worst = max(worst, time.perf_counter() - begin)
-            time.sleep(0.001)
-
-
-def measure(bootstrap: str, api: Api, path: Path, differ: bool, bystander: subprocess.Popen[str]) -> str:
+def measure(bootstrap: str, api: Api, path: Path, differ: bool, worst_ms: Callable[[], float]) -> str:
     """One row of the table."""
     count, asked = longest(api, path, differ)
-
-    def worst_ms() -> float:
-        assert bystander.stdin is not None
-        assert bystander.stdout is not None
-        bystander.stdin.write("\n")
-        bystander.stdin.flush()
-        return float(bystander.stdout.readline())
-
     worst_ms()
     begin = time.perf_counter()
     try:
@@ -145,22 +115,17 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("apis", nargs="*", metavar="API")
-    parser.add_argument("--bystander", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if arguments.bystander:
-        return bystand(arguments.bystander)
     print("| list | elements | bytes of the answer | s | others wait, ms |")
     print("|---" * 5 + "|")
-    with PykbrokerProcess() as broker:
-        command = [sys.executable, __file__, "--bystander", broker.bootstrap]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as bystander:
-            for api in APIS:
-                if arguments.apis and api.name not in arguments.apis:
-                    continue
-                request, _ = api.messages()
-                for path in lists(request, api.highest):
-                    for differ in (False, True):
-                        print(measure(broker.bootstrap, api, path, differ, bystander), flush=True)
+    with PykbrokerProcess() as broker, bystander(broker.bootstrap) as worst_ms:
+        for api in APIS:
+            if arguments.apis and api.name not in arguments.apis:
+                continue
+            request, _ = api.messages()
+            for path in lists(request, api.highest):
+                for differ in (False, True):
+                    print(measure(broker.bootstrap, api, path, differ, worst_ms), flush=True)
 
 
 if __name__ == "__main__":

@@ -77,7 +77,10 @@ class OurServer(PykbrokerProcess):
 
 def session(address: str) -> socket.socket:
     """A connection with a session of its own."""
-    sock = rawwire.connect(address, PATIENCE_S)
+    return with_session(rawwire.connect(address, PATIENCE_S))
+
+
+def with_session(sock: socket.socket) -> socket.socket:
     sock.sendall(proto.packet(proto.build(schemas.ConnectRequest, timeout_ms=20_000, password=bytes(16))))
     response, _ = schemas.ConnectResponse.parse(0, rawwire.read_frame(sock))
     assert response.session_id, "no session"

@@ -1,0 +1,253 @@
+"""How the cost of a job grows, and how long others wait meanwhile: each job in three sizes, on a fresh broker.
+
+    python bench/growth.py                     all of them, in a minute or two
+    python bench/growth.py rights scrape       these
+
+Processor time is the broker's. Another client asks for the metadata of one topic all the time; its waits say something only
+on a machine that does nothing else.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import resource
+import socket
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from typing import Any
+
+import znodes
+from attacks import Client, small_batch
+from bystander import bystander
+from procfs import CpuMeter
+
+from pykbroker_conformance.harness import rawwire
+from pykbroker_conformance.harness.process import PykbrokerProcess, free_port
+from wire.errors import ErrorCode
+from wire.messages.alter_client_quotas import EntityData, OpData, RequestEntryData
+from wire.messages.alter_user_scram_credentials import ScramCredentialUpsertion
+from wire.messages.create_acls import AclCreation
+from wire.messages.create_topics import CreatableTopic
+from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
+from zk import proto, schemas
+from zk.data import OPEN_ACL_UNSAFE
+
+AT_ONCE = 1000  # rows of a request
+MORE = 20  # of which the mean is taken, where one more is added
+FROM_ONE_ADDRESS = 50  # sessions with the znodes: more are refused
+SETTINGS = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "group.share.max.size": "1000",
+    "offsets.topic.num.partitions": "10",
+}
+
+
+class WithPorts(PykbrokerProcess):
+    """It serves its metrics and its znodes, too."""
+
+    def __init__(self) -> None:
+        super().__init__(settings=SETTINGS)
+        self.metrics, self.znodes = (f"127.0.0.1:{free_port()}" for _ in range(2))
+
+    def command(self) -> list[str]:
+        return [*super().command(), "--metrics", self.metrics, "--zookeeper-listen", self.znodes]
+
+
+class Run:
+    """One job in one size."""
+
+    def __init__(self, broker: WithPorts, client: Client, worst_ms: Callable[[], float]) -> None:
+        self.broker = broker
+        self.client = client
+        self._worst_ms = worst_ms
+
+    @contextmanager
+    def measured(self, what: str, times: int = 1) -> Iterator[None]:
+        """Prints a row. times: the block does it so often."""
+        os.sync()
+        self._worst_ms()
+        meter, begin = CpuMeter(self.broker.pid), time.perf_counter()
+        yield
+        took_ms, cpu_us = (time.perf_counter() - begin) * 1e3 / times, meter.us_per(times) or 0.0
+        print(f"| {what} | {cpu_us / 1e3:,.1f} | {took_ms:,.1f} | {self._worst_ms():.0f} |", flush=True)
+
+    def add(self, api: str, version: int, field: str, rows: Sequence[Any], told: str, **fields: Any) -> None:
+        """field: of the request, for the rows. told: of the answer, with a code for each."""
+        for first in range(0, len(rows), AT_ONCE):
+            answer = self.client.ask(api, version, **{field: rows[first : first + AT_ONCE]}, **fields)
+            assert not any(each.error_code for each in getattr(answer, told)), getattr(answer, told)[0]
+
+    def create(self, count: int, partitions: int = 1) -> None:
+        """Topics t0, t1 and so on."""
+        rows = [
+            CreatableTopic(name=f"t{n}", num_partitions=partitions, replication_factor=1)
+            for n in range(count)
+        ]
+        self.add("CreateTopics", 5, "topics", rows, "topics", timeout_ms=60_000)
+
+    def ask_coordinator(self, api: str, version: int, code: Callable[[Any], int], **fields: Any) -> None:
+        while found := ErrorCode(code(self.client.ask(api, version, **fields))):
+            assert found.retriable, found
+            self.client.ask("FindCoordinator", 3, key=fields["group_id"])
+            time.sleep(0.05)
+
+    def join(self, api: str, group: str, number: int, **fields: Any) -> None:
+        member = {"group_id": group, "member_id": f"{number:036}", "member_epoch": 0}
+        self.ask_coordinator(api, 1, lambda answer: answer.error_code, **member, **fields)
+
+    def one_more(self, what: str, rows: Sequence[Any], add: Callable[[Sequence[Any]], None]) -> None:
+        """The last MORE rows are added one by one."""
+        add(rows[:-MORE])
+        with self.measured(what, MORE):
+            for row in rows[-MORE:]:
+                add([row])
+
+
+def members(run: Run, count: int) -> None:
+    run.create(1, count)
+    run.join("ShareGroupHeartbeat", "first", 0, subscribed_topic_names=["t0"])
+    with run.measured(f"{count:,} members join a share group"):
+        for number in range(count):
+            run.join("ShareGroupHeartbeat", "g", number, subscribed_topic_names=["t0"])
+
+
+def pattern(run: Run, count: int) -> None:
+    run.create(count)
+    given = {"subscribed_topic_names": [], "rebalance_timeout_ms": 60_000, "topic_partitions": []}
+    run.join("ConsumerGroupHeartbeat", "first", 0, subscribed_topic_regex="t0", **given)
+    with run.measured(f"a member joins by a pattern over {count:,} topics", MORE):
+        for number in range(MORE):
+            run.join("ConsumerGroupHeartbeat", "g", number, subscribed_topic_regex="t.*[0-9]+", **given)
+
+
+def rights(run: Run, count: int) -> None:
+    of_topic = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3}
+    may_read = {"host": "*", "operation": 3, "permission_type": 3}
+    rows = [AclCreation(**of_topic, principal=f"User:u{n}", **may_read) for n in range(count + MORE)]
+    what = f"one more right on a resource that {count:,} users have"
+    run.one_more(what, rows, lambda some: run.add("CreateAcls", 2, "creations", some, "results"))
+
+
+def users(run: Run, count: int) -> None:
+    secret = {"mechanism": 1, "iterations": 4096, "salt": bytes(16), "salted_password": bytes(32)}
+    rows = [ScramCredentialUpsertion(name=f"u{n}", **secret) for n in range(count + MORE)]
+    what = f"one more user at {count:,}"
+    run.one_more(
+        what, rows, lambda some: run.add("AlterUserScramCredentials", 0, "upsertions", some, "results")
+    )
+
+
+def quotas(run: Run, count: int) -> None:
+    rate = [OpData(key="producer_byte_rate", value=1e9)]
+    rows = [
+        RequestEntryData(entity=[EntityData(entity_type="user", entity_name=f"u{n}")], ops=rate)
+        for n in range(count + MORE)
+    ]
+    what = f"one more quota at {count:,}"
+    run.one_more(what, rows, lambda some: run.add("AlterClientQuotas", 1, "entries", some, "entries"))
+
+
+def scrape(run: Run, count: int) -> None:
+    asked = urllib.request.Request(
+        f"http://{run.broker.metrics}/metrics", headers={"Accept-Encoding": "gzip"}
+    )
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    opener.open(asked).close()
+    with run.measured(f"100 topics of {count // 100} partitions are made"):
+        run.create(100, count // 100)
+    with run.measured(f"a compressed scrape of {count:,} partitions"), opener.open(asked) as answer:
+        answer.read()
+
+
+def lag(run: Run, count: int) -> None:
+    run.create(count, 2)
+    offsets = [OffsetCommitRequestPartition(partition_index=index, committed_offset=0) for index in (0, 1)]
+    for number in range(count):
+        rows = [
+            OffsetCommitRequestTopic(name=f"t{(number + n) % count}", partitions=offsets) for n in range(5)
+        ]
+        fields = {"group_id": f"g{number}", "generation_id_or_member_epoch": -1, "topics": rows}
+        run.ask_coordinator(
+            "OffsetCommit", 8, lambda answer: answer.topics[0].partitions[0].error_code, **fields
+        )
+    command = [sys.executable, "-m", "pykbroker", "lag", "--bootstrap-server", run.broker.bootstrap]
+    with run.measured(f"`pykbroker lag` of {count:,} groups"):
+        subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+
+
+def watches(run: Run, count: int) -> None:
+    """Nobody reads what he is told."""
+
+    def packet(op: proto.Op, message: Any, **fields: Any) -> bytes:
+        return proto.request_packet(1, op, proto.build(message, path=znodes.PATH, **fields))
+
+    def session(number: int) -> socket.socket:
+        source = f"127.0.1.{1 + number // FROM_ONE_ADDRESS}", 0
+        address = rawwire.parse_address(run.broker.znodes)
+        return znodes.with_session(socket.create_connection(address, znodes.PATIENCE_S, source))
+
+    with ExitStack() as stack:
+        writer, *watchers = (stack.enter_context(session(number)) for number in range(count + 1))
+        assert not znodes.ask(writer, packet(proto.Op.CREATE, schemas.CreateRequest, acl=OPEN_ACL_UNSAFE))
+        for each in watchers:
+            assert not znodes.ask(each, packet(proto.Op.ADD_WATCH, schemas.WatchesRequest, type=0))
+        with run.measured(f"a change of a znode that {count:,} sessions watch", MORE):
+            for _ in range(MORE):
+                assert not znodes.ask(writer, znodes.SET)
+
+
+def restart(run: Run, count: int) -> None:
+    """It ends the other client, too."""
+    run.create(count)
+    for number in range(count):
+        run.client.sock.sendall(rawwire.produce_request(0, f"t{number}", small_batch()))
+        rawwire.read_frame(run.client.sock)
+    run.broker.kill9()
+    begin = time.perf_counter()
+    run.broker.start()
+    print(f"| a start after a kill, with {count:,} topics | | {(time.perf_counter() - begin) * 1e3:,.1f} | |")
+
+
+JOBS: dict[Callable[[Run, int], None], tuple[int, ...]] = {
+    members: (100, 300, 1000),
+    pattern: (500, 1500, 5000),
+    rights: (100, 1000, 3000),
+    users: (1000, 3000, 10_000),
+    quotas: (1000, 3000, 10_000),
+    scrape: (1000, 3000, 10_000),
+    lag: (200, 600, 2000),
+    watches: (100, 300, 1000),
+    restart: (500, 1500, 5000),
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    by_name = {job.__name__: job for job in JOBS}
+    parser.add_argument("jobs", nargs="*", metavar="JOB", help=", ".join(by_name))
+    names = parser.parse_args().jobs
+    if unknown := set(names) - by_name.keys():
+        parser.error(f"there is no job {min(unknown)}")
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    print("| | processor time, ms | takes, ms | others wait, ms |\n|---|---|---|---|")
+    for job in map(by_name.__getitem__, names or by_name):
+        for count in JOBS[job]:
+            with (
+                WithPorts() as broker,
+                closing(Client(broker.bootstrap)) as client,
+                bystander(broker.bootstrap) as worst_ms,
+            ):
+                job(Run(broker, client, worst_ms), count)
+
+
+if __name__ == "__main__":
+    main()
