@@ -126,7 +126,6 @@ class Server:
         poller: Poller | None = None,
     ) -> None:
         """Serves until it is cancelled or the database closes; then every connection has ended."""
-        self.database.observe(self)
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self._end_silence)
@@ -134,9 +133,12 @@ class Server:
                     self._nursery.start_soon(trio.serve_listeners, self.serve, [listener])
                 if port is not None and poller is not None:
                     poller.add(port.fileno(), partial(self._accept_all, port, poller))
-                await trio.sleep_forever()
+                self.database.observe(self)
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    self.database.unobserve(self)  # while tasks can still be started
         finally:
-            self.database.unobserve(self)
             if port is not None and poller is not None:
                 poller.remove(port.fileno())
             for connection in tuple(self.connections):
