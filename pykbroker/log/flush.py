@@ -172,7 +172,8 @@ class FlushedLog:
         if job.done:
             if job.cuts == self.cuts:  # else other records may stand there by now
                 self.recovery_point = max(self.recovery_point, job.upto)
-                self._ends.forget_flushed(self.recovery_point)
+            if not self._abandoned:  # another topic's log may have its path
+                self._ends.forget_upto(self.recovery_point)
         else:
             self._directory_changed = self.epochs.unsynced = True
             self._is_id_durable = False

@@ -231,7 +231,7 @@ class Log(SegmentedLog):
         newest = max(header.max_timestamp for _, header in found)
         segment = self._segment_for(size, first.base_offset, last.last_offset, newest, now_ms)
         if file is not None and segment.size:
-            segment = self.roll(first.base_offset, now_ms)
+            segment = self._roll_for(first.base_offset, last.last_offset, now_ms)
         for _, header in found:
             self.epochs.note(header.partition_leader_epoch, header.base_offset)
         try:
@@ -264,17 +264,25 @@ class Log(SegmentedLog):
             raise self._refusal(self.failure)
         if (
             active.size + size > self.rules.segment_bytes
-            or last_offset - active.base_offset > MAX_RELATIVE
+            or not 0 <= last_offset - active.base_offset <= MAX_RELATIVE
             or active.indexes_full
         ):
-            return self.roll(base_offset, now_ms)
+            return self._roll_for(base_offset, last_offset, now_ms)
         if active.size and not 0 <= max_timestamp <= self._young_upto:
             first = active.first_timestamp()
             age = max_timestamp - first if first >= 0 <= max_timestamp else now_ms - active.created_ms
             if age > self._roll_after_ms:
-                return self.roll(base_offset, now_ms)
+                return self._roll_for(base_offset, last_offset, now_ms)
             self._young_upto = -1 if first < 0 else first + self._roll_after_ms
         return active
+
+    def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> Segment:
+        """A new segment for these offsets. It begins where the log ends, also where a leader's compaction has left a hole
+        before them: the write may fail, and the next leader may have records there. Only a hole that is too wide for an
+        index stays between the segments.
+        """
+        is_near = last_offset - self.log_end_offset <= MAX_RELATIVE
+        return self.roll(self.log_end_offset if is_near else base_offset, now_ms)
 
     # reading
 

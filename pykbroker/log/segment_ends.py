@@ -1,9 +1,10 @@
-"""Where segments of a compacted log ended that are not flushed yet: an empty file for each, named by that offset.
+"""Where segments ended that are not flushed yet: an empty file for each, named by that offset.
 
-A machine that stops may lose the last writes to one segment and keep the next segment. In other logs the hole between them
-shows that. A compacted log may have holes that are right: Apache Kafka's cleaner leaves them, and a follower copies them. So
-the end of a segment is noted before the next one is made, and the note goes when the segment is flushed. A journaling file
-system keeps the order of names, so a recovery that finds the next segment finds the note, too. A clean stop leaves none.
+A machine that stops may lose the last writes to one segment and keep the next segment. The hole between them does not show
+that: a compacted log may have holes that are right, which Apache Kafka or an older commit has left. So the end of a
+segment is noted before the next one is made, and the note goes when the segment is flushed. A journaling file system keeps
+the order of names, so a recovery that finds the next segment finds the note, too. All logs do so, since a topic may be a
+compacted one by the next start.
 """
 
 from __future__ import annotations
@@ -38,8 +39,8 @@ class SegmentEnds:
         """Whether a segment that ends at `end_offset`, and is followed by one at `next_base`, was longer."""
         return bisect_right(self._offsets, end_offset) < bisect_right(self._offsets, next_base)
 
-    def forget_flushed(self, upto: int) -> None:
-        """A note that cannot be removed is still true, and the next flush tries again."""
+    def forget_upto(self, upto: int) -> None:
+        """All before is flushed or deleted. A note that cannot be removed is still true, and the next call tries again."""
         with suppress(OSError):
             while self._offsets and self._offsets[0] <= upto:
                 self._remove(0)

@@ -81,7 +81,7 @@ class SegmentedLog(FlushedLog):
         try:
             if old.size:
                 old.seal()
-                if self.settings.is_compacted and self.recovery_point < self.log_end_offset:
+                if self.recovery_point < self.log_end_offset:
                     self._ends.note(self.log_end_offset)
                 self._bytes_since_snapshot += old.size
                 if self.producers.is_snapshot_due(self._bytes_since_snapshot):
@@ -126,6 +126,7 @@ class SegmentedLog(FlushedLog):
             )
         start = self.log_start_offset = max(self.log_start_offset, offset)
         self._remove_segments(self.segments[: min(bisect_right(self._bases, start) - 1, REMOVED_AT_ONCE)])
+        self._ends.forget_upto(self._bases[0])
         self.epochs.truncate_start(start)
 
     def truncate_to(self, offset: int) -> None:

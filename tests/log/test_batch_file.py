@@ -176,4 +176,4 @@ def test_a_follower_that_begins_with_a_gap(disk: MemoryDisk, open_log: Callable[
     for base in (40, 50):
         run = large(base_offset=base, leader_epoch=3)
         log.append_as_follower(run, 2000, log.write_run(run, log.log_end_offset))
-    assert (log.log_start_offset, bases(log), offsets(log)) == (0, [0, 50], [40, 50])
+    assert (log.log_start_offset, bases(log), offsets(log)) == (0, [0, 42], [40, 50])

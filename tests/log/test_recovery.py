@@ -327,12 +327,13 @@ def test_preallocation_is_given_back(disk: Any, open_log: Callable[..., Log]) ->
 
 
 @pytest.mark.parametrize("policy", ["delete", "compact"])
+@pytest.mark.parametrize("written_under", ["delete", "compact"])
 def test_a_segment_that_has_lost_its_end_ends_the_log(
-    disk: Any, open_log: Callable[..., Log], policy: str
+    disk: Any, open_log: Callable[..., Log], written_under: str, policy: str
 ) -> None:
     """A machine's crash may take the end of one file and leave the next file. A follower would go on behind the hole."""
     options = {"segment_bytes": 450, "cleanup_policy": (policy,)}
-    log = open_log(disk, **options)
+    log = open_log(disk, segment_bytes=450, cleanup_policy=(written_under,))
     fill(log)
     log.abandon()
     open_log(disk, **options).abandon()  # a process that is killed leaves as much to be lost
@@ -361,8 +362,50 @@ def test_the_holes_of_a_compacted_leader_are_told_from_lost_records(
     log = open_log(disk, **COMPACTED)
     follow(log, 0, 3, 10, 13, 20)
     log.abandon()
-    del data_of(disk, "/d/t-0/00000000000000000010.log")[batches_left * len(BATCHES[0]) :]
+    del data_of(disk, "/d/t-0/00000000000000000006.log")[batches_left * len(BATCHES[0]) :]
     assert first_offsets(open_log(disk, **COMPACTED)) == found
+
+
+def test_a_follower_keeps_the_holes_of_a_topic_that_is_no_longer_compacted(
+    disk: Any, open_log: Callable[..., Log]
+) -> None:
+    log = open_log(disk, segment_bytes=450)
+    follow(log, 0, 3, 10, 13, 20)
+    log.abandon()
+    assert first_offsets(open_log(disk, segment_bytes=450)) == [0, 3, 10, 13, 20]
+
+
+@pytest.mark.parametrize("behind_the_hole", [12, 1 << 32])
+def test_the_next_leader_has_records_in_a_hole_behind_which_a_write_has_failed(
+    disk: Any, open_log: Callable[..., Log], behind_the_hole: int
+) -> None:
+    log = open_log(disk, **COMPACTED)
+    follow(log, 0, 3)
+    log.flush()
+    disk.capacity = disk.used_bytes + 100  # for the indexes
+    with pytest.raises(OSError, match="space"):
+        follow(log, behind_the_hole)
+    assert len(log.segments) == 2
+    disk.capacity = None
+    follow(log, 6, 9, 12, 15)
+    assert first_offsets(log) == [0, 3, 6, 9, 12, 15]
+    log.abandon()
+    assert first_offsets(open_log(disk, **COMPACTED)) == [0, 3, 6, 9, 12, 15]
+
+
+def test_the_flush_of_a_deleted_log_leaves_the_notes_of_the_next_one(
+    disk: Any, open_log: Callable[..., Log]
+) -> None:
+    deleted = open_log(disk, **COMPACTED)
+    fill(deleted)
+    job = deleted.begin_flush()
+    assert job is not None
+    job.run()
+    deleted.abandon()
+    disk.rename("/d/t-0", "/d/gone")
+    fill(open_log(disk, **COMPACTED))
+    deleted.end_flush(job)
+    assert noted_ends(disk) == [6, 12, 18]
 
 
 def test_a_flushed_log_has_no_notes_and_its_holes_are_those_of_compaction(
