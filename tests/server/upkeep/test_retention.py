@@ -123,7 +123,8 @@ async def test_files_leave_the_disk_after_their_delay(
 
     def unlink_and_tell(path: str) -> None:
         unlink(path)
-        trio.from_thread.run_sync(removed.set)
+        if path.endswith(".deleted"):
+            trio.from_thread.run_sync(removed.set)
 
     monkeypatch.setattr(broker.files, "unlink", unlink_and_tell)
 
