@@ -63,6 +63,7 @@ def test_two_terms_of_one_number(kafka_broker: Broker) -> None:
     with ExitStack() as stack, ThreadPoolExecutor() as threads:
         with kafka_broker.faults.on(api="Fetch", client_id="second").hold():
             two = Two(kafka_broker, stack)
+            kafka_broker.requests.wait("Fetch", client_id="second")  # so it has asked where the topic ends
             assert register(two.first.url, "a", record("A")) == 1
             other = threads.submit(register, two.second.url, "b", record("B"))
             kafka_broker.requests.wait("Produce", client_id="second")
