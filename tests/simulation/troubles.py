@@ -112,7 +112,9 @@ class Troubles:
             self._copied_znodes[:] = [self._disk("zk")]
 
     def _disk(self, host: str) -> MemoryDisk:
-        return self._cluster.world.host(host).disk.after_kill()
+        copied = self._cluster.world.host(host).disk.after_kill()
+        copied.capacity = None  # what fills the disk just now is no part of a backup
+        return copied
 
     async def _start(self, *brokers: int) -> None:
         """Something else may go wrong meanwhile."""
