@@ -175,8 +175,12 @@ class Troubles:
             f"{topic}-{index}"
             for topic, index, state in partition_states(self._cluster)
             if state["leader"] == gone and in_sync(self._cluster, state)
-            if delete_topic_path(topic) not in self._cluster.znodes.tree.nodes
+            if self._stays(topic)
         ]
+
+    def _stays(self, topic: str) -> bool:
+        """Nobody is elected for one whose deletion waits for brokers that are away."""
+        return delete_topic_path(topic) not in self._cluster.znodes.tree.nodes
 
     async def _kill_two(self, victim: int) -> None:
         """kill -9 of two brokers at once, whose machine is the same. The third one goes on."""
@@ -401,7 +405,7 @@ class Troubles:
         states: list[State] = []
         with trio.move_on_after(TAKEN_OVER_S):
             while True:
-                states = [state_of(self._cluster, each) for each in places]
+                states = [state_of(self._cluster, each) for each in places if self._stays(each[0])]
                 if all(state["leader"] in self._cluster.brokers or not state["isr"] for state in states):
                     return
                 await trio.sleep(0.5)
