@@ -1,8 +1,8 @@
 """What becomes of a partition when its znodes are older than its logs.
 
 Theory of operation. The znodes were lost, or put back from a copy. Who was in sync when the copy was made may lack records
-now, and a leader epoch may be given out that has been there. So nothing that the znodes say of leaders counts, and the logs
-are heard instead: each broker says in the partition's state, in a field of ours, how far its log goes, before it registers.
+now, and a leader epoch may be given out that has been there. So nothing counts that the znodes say of who may lead, and the
+logs are heard: each broker says in the partition's state, in a field of ours, how far its log goes, before it registers.
 When the last replica has done so, those whose logs go furthest are the ISR: by leader epoch first, then by length, as one
 that goes on in a later epoch has all that was committed before. The new epoch lies far above all that the logs know, since
 there may have been others in which nobody wrote anything, and clients remember them.
@@ -40,7 +40,7 @@ class LogTestimony(NamedTuple):
 
 def unheard(partition: PartitionImage) -> PartitionImage:
     """The partition while all of its replicas are still to be heard."""
-    return without_leader(partition, ())._replace(whole=NOTHING)
+    return without_leader(partition, ())._replace(whole=NOTHING, eligible=None)
 
 
 def heard(
@@ -58,7 +58,8 @@ def heard(
     replicas = partition.replicas
     if broker_id not in replicas and said.log != NO_LOG:
         replicas = (*replicas, broker_id)
-    partition = partition._replace(replicas=replicas, partition_epoch=partition.partition_epoch + 1)
+    version = partition.partition_epoch + 1
+    partition = partition._replace(replicas=replicas, partition_epoch=version, eligible=None)
     if partition.leader in live and not (
         is_refuted(partition, said) or falls_short(partition, said, leader_end)
     ):

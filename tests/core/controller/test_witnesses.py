@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pykbroker.core.cluster.image import PartitionImage
+from pykbroker.core.cluster.image import Eligible, PartitionImage
 from pykbroker.core.controller import restored_partitions
-from pykbroker.core.controller.restored_partitions import EPOCHS_SKIPPED, heard
+from pykbroker.core.controller.restored_partitions import EPOCHS_SKIPPED, heard, unheard
 
 LED = PartitionImage(0, 1, 5, (1,), (1, 2, 3), partition_epoch=9)
 SAID = restored_partitions.LogTestimony(2, log=(4, 100), latest_epoch=4)
@@ -28,3 +28,10 @@ def test_a_log_that_comes_late_does_not_refute_who_was_elected_after_the_hearing
     led = LED._replace(leader_epoch=5 + EPOCHS_SKIPPED)
     now, who = heard(led, {}, SAID, live={1}, leader_end=70)  # what 2 has more was never committed
     assert (now.leader, who) == (1, None)
+
+
+def test_who_was_eligible_when_the_copy_was_made_is_so_no_more() -> None:
+    """He would lead if he registers before the one whose log goes furthest. Seed 9617 of the simulation found it."""
+    noted = LED._replace(eligible=Eligible({2: 0}, config_version=0))
+    assert heard(noted, {}, SAID, live=())[0].eligible is None
+    assert unheard(noted).eligible is None
