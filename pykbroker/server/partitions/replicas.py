@@ -218,9 +218,13 @@ class Replicas:
                 f"controller epoch {orders.controller_epoch} is over, {self._controller_epoch} has begun",
             )
         self._controller_epoch = orders.controller_epoch
+        ids = {hold.topic: hold.topic_id for hold in orders.hold}
         for stop in orders.stop:
-            self._stop(stop)
-        for name, topic_id in {hold.topic: hold.topic_id for hold in orders.hold}.items():
+            # A deletion names no id, and this broker may have gone on to the next topic of that name by itself.
+            is_past = stop.leader_epoch == DURING_DELETE and stop.topic in ids
+            if not (is_past and self.held_id(stop.topic) == ids[stop.topic]):
+                self._stop(stop)
+        for name, topic_id in ids.items():
             if self.has_earlier(name, topic_id):
                 self._stop_earlier(name)
         for name, config in orders.configs.items():

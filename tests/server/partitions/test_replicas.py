@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_orders import DURING_DELETE, Orders, StopReplica, orders_for
 from pykbroker.log.checkpoints import parse_partition_metadata
 from pykbroker.server.partitions import partition_settings
@@ -89,6 +90,20 @@ def test_replica_that_was_stopped_before_is_deleted(broker: DataPath) -> None:
         assert path.exists()
         broker.replicas.follow(Orders(1, {}, (StopReplica("t", 0, DURING_DELETE, deletes),), ()))
     assert not path.exists()
+
+
+def test_a_new_controller_keeps_its_log_of_the_topic_that_has_replaced_a_deleted_one(
+    broker: DataPath,
+) -> None:
+    """It has caught up while the deletion was still noted, and is about to be in sync (seed 6578 of the simulation)."""
+    broker.have(topic("t", generation=1))
+    append(broker.partition())
+    image = broker.metadata.image
+    hold = orders_for(BROKER_ID, ClusterImage(), image).hold
+    broker.replicas.follow(
+        Orders(image.controller_epoch, {}, (StopReplica("t", 0, DURING_DELETE, True),), hold)
+    )
+    assert broker.partition().log_end_offset == 1
 
 
 def test_a_former_controller_can_delete_nothing(broker: DataPath) -> None:
