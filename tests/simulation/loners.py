@@ -35,7 +35,7 @@ class Loner(Patient):
             await self._pace.rest(10)
 
     async def _write(self) -> int | None:
-        """The broker that has acknowledged one more record, if any has."""
+        """The life of the logs in which one more record is acknowledged; None if none is, or it is not known."""
         leader = await self.leader(ALONE, self._index)
         if leader is None:
             return None
@@ -48,15 +48,15 @@ class Loner(Patient):
             self.forget_leader()
             return None
         self._acknowledged.setdefault(life, set()).add((row.base_offset, value))
-        return leader
+        return life
 
     async def finish(self) -> None:
         """Raises: Surprise."""
         self._epoch = -1  # older znodes and a lost disk together know of no later one
         with trio.move_on_after(END_S):
-            while (leader := await self._write()) is None:  # noqa: ASYNC110 - it asks
+            while (life := await self._write()) is None:  # noqa: ASYNC110 - it asks
                 await trio.sleep(PAUSE_S)
-            missing, offset = self._acknowledged.get(log_lives(self._cluster)[leader], set()), 0
+            missing, offset = self._acknowledged.get(life, set()), 0
             while missing and offset <= max(missing)[0]:
                 found = await self.read(ALONE, self._index, offset)
                 missing, offset = missing - {*found}, found[-1][0] + 1 if found else offset
