@@ -221,8 +221,8 @@ class Replicas:
         ids = {hold.topic: hold.topic_id for hold in orders.hold}
         for stop in orders.stop:
             # A deletion names no id, and this broker may have gone on to the next topic of that name by itself.
-            is_past = stop.leader_epoch == DURING_DELETE and stop.topic in ids
-            if not (is_past and self.held_id(stop.topic) == ids[stop.topic]):
+            is_replaced = stop.leader_epoch == DURING_DELETE and stop.topic in ids
+            if not (is_replaced and self.held_id(stop.topic) == ids[stop.topic]):
                 self._stop(stop)
         for name, topic_id in ids.items():
             if self.has_earlier(name, topic_id):
