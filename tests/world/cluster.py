@@ -386,3 +386,6 @@ async def cluster_in(world: MemoryWorld, brokers: int = 3, **settings: str) -> A
         nursery.cancel_scope.cancel()
     if made.out_of_order is not None:
         raise made.out_of_order
+
+
+cluster = cluster_in  # Programs outside of this repository that bring about a fault import it by this name.
