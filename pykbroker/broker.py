@@ -24,6 +24,7 @@ from pykbroker.core.cluster.znodes import MalformedZnode
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.log.znodes_copy import noted_count
+from pykbroker.machine.files import most_open_files
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.world import World, machine
 from pykbroker.program_log import get_logger
@@ -109,7 +110,9 @@ class Broker:
             self.ports = Ports(self.world.network, config)
             undo.callback(self.ports.close)
             is_shared = bool(config.text("zookeeper.connect"))
-            self.log_dirs = LogDirs.open(self.world.files, paths.log_dirs, may_lack=is_shared)
+            self.log_dirs = LogDirs.open(
+                self.world.files, paths.log_dirs, most_open_files(), may_lack=is_shared
+            )
             undo.callback(self.log_dirs.abandon)
             cordoned.check_cordoned(config, paths.log_dirs)
             port = None

@@ -3,19 +3,24 @@
 A broker with thousands of partitions would run out of descriptors if each segment held one. A Handle opens its file at
 first use and gives it back when others need the room: the first one found that was not used since the last search (second
 chance), so that using a file costs no more than setting a flag. A pinned handle is never closed under its user: a flush in
-another thread pins what it works on.
+another thread pins what it works on. A pool belongs to one thread; work in another one opens files by a pool of its own.
 """
 
 from __future__ import annotations
 
 import errno
+import sys
+from collections import OrderedDict
 from typing import Protocol
 
 from pykbroker.machine.files import File, Files
 
 DEFAULT_LIMIT = 512
-# Sealed segments whose indexes are in memory; 5 MiB each at most, for 1 GiB of small batches.
-LOADED_LIMIT = 64
+LAST_DESCRIPTORS = 128  # half of those that no client can have (machine/network.py)
+MOST_LOADED_BYTES = 128 * 1024 * 1024
+"""Of the indexes of sealed segments in memory: one has 5 MiB at most, for 1 GiB of small batches."""
+FEWEST_LOADED_BYTES = 128 * 1024
+"""What a segment counts at least: its aborted transactions are in memory for as long as its indexes."""
 
 
 class HoldsIndexes(Protocol):
@@ -54,11 +59,13 @@ class Handle:
     def pin(self) -> File:
         """The file, which stays open until `unpin`, also across `close`."""
         file = self.open()
+        self._pool.pinned += not self._pins
         self._pins += 1
         return file
 
     def unpin(self) -> None:
         self._pins -= 1
+        self._pool.pinned -= not self._pins
         if self.closing and not self._pins:
             self.close()
 
@@ -77,54 +84,67 @@ class Handle:
 
 
 class FilePool:
-    """The handles that are open. limit: how many may be; pinned ones are let through above it."""
+    """The handles that are open. limit: how many may be; pinned ones are let through above it. scarce_from: a descriptor
+    with such a number is among the last of the process, and the pool gives back another one for it.
+    """
 
-    def __init__(self, files: Files, limit: int = DEFAULT_LIMIT) -> None:
+    def __init__(self, files: Files, limit: int = DEFAULT_LIMIT, scarce_from: int = sys.maxsize) -> None:
         self.files = files
         self.limit = limit
-        self._open: dict[Handle, None] = {}
-        self._loaded: dict[HoldsIndexes, None] = {}
+        self.pinned = 0  # handles
+        self.most_loaded_bytes = MOST_LOADED_BYTES
+        self._scarce_from = scarce_from
+        self._open: OrderedDict[Handle, None] = OrderedDict()
+        self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # with their bytes
+        self._loaded_bytes = 0
 
-    def __len__(self) -> int:
-        return len(self._open)
+    @classmethod
+    def of_process(cls, files: Files, most_files: int) -> FilePool:
+        """For all logs of a process that may have so many files open. Three quarters of these stay for connections."""
+        return cls(files, most_files // 4, most_files - min(most_files // 8, LAST_DESCRIPTORS))
 
     def make_room_and_open(self, handle: Handle, create: bool) -> File:
         if handle.retired:
             raise OSError(errno.ESTALE, "the log is closed", handle.path)
-        if len(self._open) >= self.limit:
-            self._close_one()
+        while len(self._open) >= self.limit and self._close_one():
+            pass
         file = self.files.open(handle.path, create=create)
+        if file.fileno() >= self._scarce_from:
+            self._close_one()
         self._open[handle] = None
         return file
 
     def forget(self, handle: Handle) -> None:
         self._open.pop(handle, None)
 
-    def note_loaded(self, segment: HoldsIndexes) -> None:
-        """A segment has its indexes in memory now; the one that has had them longest may have to give them back."""
-        self._loaded.pop(segment, None)
-        if len(self._loaded) >= LOADED_LIMIT:
+    def note_loaded(self, segment: HoldsIndexes, size: int) -> None:
+        """A segment has indexes of so many bytes in memory now; those that have had theirs longest may have to give them
+        back.
+        """
+        self.forget_loaded(segment)
+        size = max(size, FEWEST_LOADED_BYTES)
+        while self._loaded and self._loaded_bytes + size > self.most_loaded_bytes:
             oldest = next(iter(self._loaded))
-            del self._loaded[oldest]
+            self.forget_loaded(oldest)
             oldest.forget_indexes()
-        self._loaded[segment] = None
+        self._loaded[segment] = size
+        self._loaded_bytes += size
 
     def forget_loaded(self, segment: HoldsIndexes) -> None:
-        self._loaded.pop(segment, None)
+        self._loaded_bytes -= self._loaded.pop(segment, 0)
 
     def close(self) -> None:
         """Closes all files; for a pool that nobody goes on using."""
         for handle in list(self._open):
             handle.close()
 
-    def _close_one(self) -> None:
-        for _ in range(2):  # the first round takes everybody's chance, the second finds the oldest
-            for handle in list(self._open):
-                if handle.is_pinned:
-                    continue
-                if handle.used:
-                    handle.used = False
-                    self._open[handle] = self._open.pop(handle)
-                    continue
+    def _close_one(self) -> bool:
+        """False if all are pinned."""
+        for _ in range(2 * len(self._open)):  # the first round takes everybody's chance
+            handle, _ = self._open.popitem(last=False)
+            if not (handle.used or handle.is_pinned):
                 handle.close()
-                return
+                return True
+            handle.used = False
+            self._open[handle] = None
+        return False

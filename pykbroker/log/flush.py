@@ -26,6 +26,7 @@ from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offs
 from pykbroker.machine.files import File, Files
 
 SEGMENTS_AT_ONCE = 16  # that one flush covers
+CLOSED_AT_ONCE = 512  # logs: 3,000 that were just written take a fifth to a half less time than with 64
 
 
 class FlushJob:
@@ -301,7 +302,10 @@ def run_noting_errors(job: FlushJob) -> None:
 
 
 def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:
-    """Flushes and closes them, waiting for the disk for all at once. Returns the failures."""
+    """Flushes and closes them, waiting for the disk for as many at once as can have their files open.
+
+    Returns the failures.
+    """
     failures: list[OSError] = []
     closing: list[tuple[FlushedLog, FlushJob]] = []
 
@@ -313,15 +317,21 @@ def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:
         if log.failure is not None:
             failures.append(log.failure)
 
+    def finish() -> None:
+        while closing:
+            closed = closing.copy()
+            closing.clear()
+            run_all([job for _, job in closed])
+            for log, job in closed:
+                note(log, log.end_close(job))
+
     for log in logs:
         try:
             note(log, log.begin_close())
         except OSError as error:
             log.failure = error
             failures.append(error)
-    while closing:
-        run_all([job for _, job in closing])
-        closed, closing = closing, []
-        for log, job in closed:
-            note(log, log.end_close(job))
+        if len(closing) >= CLOSED_AT_ONCE or log.pool.pinned >= log.pool.limit:
+            finish()
+    finish()
     return failures

@@ -91,7 +91,7 @@ class Log(SegmentedLog):
         that cannot be served.
         """
         is_new = files.mkdir(path)
-        pool = pool or FilePool(files)
+        pool = FilePool(files) if pool is None else pool
         loader = Loader(pool, path, SegmentLimits.of(settings), now_ms, settings.is_compacted, pace, is_new)
         loaded = loader.load(recovery_point=recovery_point, log_start_offset=log_start_offset, clean=clean)
         return cls(pool, path, topic, partition, settings, loaded)

@@ -36,7 +36,7 @@ from pykbroker.log.checkpoints import (
     format_clean_shutdown,
     format_meta_properties,
 )
-from pykbroker.log.file_pool import DEFAULT_LIMIT, FilePool
+from pykbroker.log.file_pool import FilePool
 from pykbroker.log.flush import RunAll, close_logs, run_one_by_one
 from pykbroker.log.log_dir_owner import (
     FailedLogDir,
@@ -56,12 +56,6 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-FILES_OF_CLOSED = (
-    64  # descriptors for each log that is closed beside others: one with many new segments opens 50
-)
-CLOSED_AT_ONCE = 64, 512
-"""Logs: the fewest and the most. 3,000 logs that were just written take a fifth to a half less time with the latter."""
-
 
 class LogDirs(BrokerLogs):
     """All log directories, with the logs in them."""
@@ -76,9 +70,9 @@ class LogDirs(BrokerLogs):
 
     @classmethod
     def open(
-        cls, files: Files, paths: Iterable[str], open_files: int = DEFAULT_LIMIT, may_lack: bool = False
+        cls, files: Files, paths: Iterable[str], most_files: int = 4096, may_lack: bool = False
     ) -> LogDirs:
-        """Makes missing directories, locks all, and reads whose they are. open_files: descriptors that logs may hold.
+        """Makes missing directories, locks all, and reads whose they are. most_files: that the process may have open.
         may_lack: others have replicas of what is on a disk that has failed, so one that works is enough.
 
         Raises: StartError.
@@ -102,7 +96,7 @@ class LogDirs(BrokerLogs):
             for directory in found:
                 directory.lock.release()
             raise
-        made = cls(files, FilePool(files, open_files), found)
+        made = cls(files, FilePool.of_process(files, most_files), found)
         made.failed = failed
         for each in failed:
             logger.error("%s. This broker goes on without it", each)
@@ -287,23 +281,15 @@ class LogDirs(BrokerLogs):
         broker_epoch: int = -1,
         high_watermarks: dict[TopicPartition, int] | None = None,
         run_all: RunAll = run_one_by_one,
-        most_files: int = 0,
     ) -> list[OSError]:
         """Flushes and closes all logs; marks directories where nothing failed as left cleanly. Returns the failures.
 
-        run_all: waits for the disk for many logs, maybe for all at once. most_files: that the process may have open.
+        run_all: waits for the disk for many logs, maybe for all at once.
         """
-        fewest, most = CLOSED_AT_ONCE
-        at_once = min(max(most_files // FILES_OF_CLOSED, fewest), most)
         failures: list[OSError] = []
         clean: list[LogDir] = []
         for directory in self.dirs:
-            logs = list(directory.logs.values())
-            failed = [
-                failure
-                for start in range(0, len(logs), at_once)
-                for failure in close_logs(logs[start : start + at_once], run_all)
-            ]
+            failed = close_logs([*directory.logs.values()], run_all)
             failures += failed
             is_clean = not failed and not directory.is_missing and not self._awaits_recovery(directory)
             if is_clean and self._loaded:

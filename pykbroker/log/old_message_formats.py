@@ -15,7 +15,7 @@ from wire.records.compression import TooLarge
 from wire.records.convert import batch_of_messages, messages_of_batch
 from wire.records.legacy import UnsupportedCodec, message_bounds, read_messages, verify_crc
 
-# Records that one read converts, with the last batch's: 2-4 us each, in which nobody else is served.
+# Records that one read converts, with the last batch's: 2-4 us each, for which its consumer waits.
 MOST_RECORDS = 10_000
 
 

@@ -285,10 +285,13 @@ class Segment:
             stop, next_offset = self._last_boundary(start, max_bytes, min_one)
             if stop == start:
                 return b""
+        is_pointed_to = at_once is not None and stop - start > at_once
+        if is_pointed_to and not min_one and self._pool.pinned >= self._pool.limit:
+            return b""  # one fetch may be of more partitions than there can be open files
         if len(self._ends) >= REMEMBERED_ENDS:
             self._ends.clear()
         self._ends[next_offset] = stop
-        if at_once is not None and stop - start > at_once:
+        if is_pointed_to:
             return FileSlice(self.handle, start, stop - start, next_offset)
         data = self.handle.open().pread(stop - start, start)
         if len(data) < stop - start:
@@ -360,10 +363,14 @@ class Segment:
             return
         self._index, self._times = index, times
         self._look_whether_full(index, times)
-        self._pool.note_loaded(self)
+        self._note_loaded()
         if times.timestamps and times.timestamps[-1] > self.max_timestamp:
             self.max_timestamp = times.timestamps[-1]
             self.max_timestamp_offset = self.base_offset + times.offsets[-1]
+
+    def _note_loaded(self) -> None:
+        size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._times or ()) * TIME_ENTRY_SIZE
+        self._pool.note_loaded(self, size)
 
     def _read_index(self, suffix: str, decode: Callable[[Buffer], IndexT | None]) -> IndexT | None:
         try:
@@ -379,7 +386,7 @@ class Segment:
         if self.sealed:
             with suppress(OSError):  # to read a log takes no room on its disk; a flush writes them
                 self.save_indexes()
-            self._pool.note_loaded(self)
+            self._note_loaded()
 
     def reset_indexes(self) -> None:
         self._index, self._times = OffsetIndex(), TimeIndex()
@@ -451,7 +458,7 @@ class Segment:
         if self.limits.preallocate_bytes or self._torn:
             self.trim()
         self.sealed = True
-        self._pool.note_loaded(self)
+        self._note_loaded()
         return written
 
     def forget_indexes(self) -> None:

@@ -45,6 +45,7 @@ class Serve:
         environ: Mapping[str, str] | None = None,
         default_options: bool = True,
         limit_file_bytes: int | None = None,
+        limit_open_files: int | None = None,
         command: str = "serve",
         stdin: int = subprocess.DEVNULL,
     ) -> None:
@@ -57,7 +58,7 @@ class Serve:
         self.arguments = [*defaults, *given, *arguments]
         self.environ = ENVIRON | dict(environ or {})
         self.address = ("", 0)
-        self.limit_file_bytes = limit_file_bytes
+        self.limit_file_bytes, self.limit_open_files = limit_file_bytes, limit_open_files
         self._process: subprocess.Popen[bytes] | None = None
 
     def launch(self) -> int:
@@ -67,12 +68,16 @@ class Serve:
         number, given = inherited(write_fd)
         is_fed = self.stdin != subprocess.DEVNULL
         given |= {"stdin": self.stdin, "env": self.environ} if is_fed else heard(self.environ)
-        limit = self.limit_file_bytes
-        if limit is not None:
-            resource = pytest.importorskip("resource", reason="Windows bounds no file's length")
+        length, count = self.limit_file_bytes, self.limit_open_files
+        is_limited = (length, count) != (None, None)
+        if is_limited:
+            resource = pytest.importorskip("resource", reason="Windows has no such limits")
 
         def before() -> None:
-            resource.setrlimit(resource.RLIMIT_FSIZE, (limit, resource.RLIM_INFINITY))
+            if length is not None:
+                resource.setrlimit(resource.RLIMIT_FSIZE, (length, resource.RLIM_INFINITY))
+            if count is not None:
+                resource.setrlimit(resource.RLIMIT_NOFILE, (count, count))
 
         with open(self.work_dir / "out", "ab") as out, open(self.work_dir / "err", "ab") as err:
             self._process = subprocess.Popen(
@@ -89,7 +94,7 @@ class Serve:
                 cwd=self.work_dir,
                 stdout=out,
                 stderr=err,
-                preexec_fn=before if limit is not None else None,
+                preexec_fn=before if is_limited else None,
                 **given,
             )
         os.close(write_fd)

@@ -91,9 +91,11 @@ def test_a_stop_syncs_the_files_of_many_segments_side_by_side(disk: Any, fails: 
     assert start(disk).logs["t", 0].recovery_point == (0 if fails else 100)
 
 
-@pytest.mark.parametrize(("most_files", "together"), [(0, [64, 6]), (1024, [64, 6]), (100_000, [70])])
-def test_as_many_logs_are_closed_at_once_as_files_may_be_open(most_files: int, together: list[int]) -> None:
+@pytest.mark.parametrize(("limit", "together"), [(240, [40, 30]), (100_000, [70])])
+def test_as_many_logs_are_closed_at_once_as_files_may_be_open(limit: int, together: list[int]) -> None:
+    """The flush of each has six."""
     dirs = start(MemoryDisk())
+    dirs.pool.limit = limit
     for number in range(70):
         dirs.create("t", number, TOPIC_ID, SETTINGS, 1000).append(BATCH, 0, 1000)
     rounds: list[int] = []
@@ -102,7 +104,7 @@ def test_as_many_logs_are_closed_at_once_as_files_may_be_open(most_files: int, t
         rounds.append(len(jobs))
         run_one_by_one(jobs)
 
-    assert dirs.close(run_all=run_all, most_files=most_files) == []
+    assert dirs.close(run_all=run_all) == []
     assert rounds == together
 
 
@@ -417,17 +419,18 @@ def test_names_of_logs() -> None:
 def test_a_real_disk_from_start_to_stop(tmp_path: Path) -> None:
     path = str(tmp_path / "data")
     small = TopicSettings(segment_bytes=400, index_interval_bytes=0)
-    dirs = LogDirs.open(DiskFiles(), [path], open_files=8)
+    dirs = LogDirs.open(DiskFiles(), [path], most_files=32)
     dirs.identify(0, "abc")
     dirs.load()
     for partition in range(20):
         log = dirs.create("t", partition, TOPIC_ID, small, 1000)
         for _ in range(10):
             log.append(build_batch([Record(0, 1000, b"k", b"v" * 30)]), 0, 1000)
-    assert len(dirs.pool) <= 8
+    segments = [each for log in dirs.logs.values() for each in log.segments]
+    assert 0 < sum(each.handle.file is not None for each in segments) <= 8
     dirs.abandon()
     for clean in (False, True):
-        dirs = LogDirs.open(DiskFiles(), [path], open_files=8)
+        dirs = LogDirs.open(DiskFiles(), [path], most_files=32)
         dirs.identify(0, "abc")
         dirs.load()
         wake_all(dirs, small)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -10,9 +12,10 @@ from hypothesis import strategies as st
 
 from pykbroker.log import checkpoints
 from pykbroker.log.epochs import LeaderEpochs
-from pykbroker.log.file_pool import LOADED_LIMIT, FilePool, Handle
+from pykbroker.log.file_pool import FEWEST_LOADED_BYTES, FilePool, Handle
 from pykbroker.log.index import OffsetIndex, TimeIndex
 from pykbroker.log.log_dir_owner import read_meta_properties
+from pykbroker.machine.files import DiskFiles
 
 
 def epochs_of(disk: Any, *pairs: tuple[int, int]) -> LeaderEpochs:
@@ -182,7 +185,7 @@ def test_no_more_files_are_open_than_the_limit(disk: Any) -> None:
         assert disk.open_files <= 4
     for number in (3, 19, 3, 0, 7, 3):
         assert handles[number].open().pread(9, 0) == b"%d" % number
-        assert len(pool) == disk.open_files <= 4
+        assert disk.open_files <= 4
 
 
 def test_a_file_in_use_keeps_its_place(disk: Any) -> None:
@@ -210,15 +213,33 @@ def test_pinned_files_are_not_closed(disk: Any) -> None:
     assert pinned[0].file is None
 
 
+def test_the_last_descriptors_of_the_process_are_left_to_others(tmp_path: Path) -> None:
+    """Clients have all the lower ones."""
+    pool = FilePool(DiskFiles(), limit=100, scarce_from=0)
+    handles = [Handle(pool, str(tmp_path / f"f{n}")) for n in range(5)]
+    for handle in handles:
+        handle.open(create=True)
+    assert [handle.file is not None for handle in handles] == [False] * 4 + [True]
+    pool.close()
+
+
+def test_large_indexes_count_by_their_size(disk: Any) -> None:
+    pool, segments = FilePool(disk), [Mock() for _ in range(4)]
+    for each, share in zip(segments, (4, 4, 4, 2), strict=True):
+        pool.note_loaded(each, pool.most_loaded_bytes // share)
+    assert [each.forget_indexes.called for each in segments] == [True, False, False, False]
+
+
 def test_indexes_of_few_sealed_segments_stay_in_memory(disk: Any, open_log: Any) -> None:
     from wire.records.record import Record, build_batch
 
     batch = build_batch([Record(0, 1000, b"k", b"v")])
     log = open_log(disk, segment_bytes=2 * len(batch), index_interval_bytes=0)
+    log.pool.most_loaded_bytes = 64 * FEWEST_LOADED_BYTES
     for _ in range(400):
         log.append(batch, 0, 1000)
     loaded = [segment for segment in log.segments if segment._index is not None]
     assert len(log.segments) == 200
-    assert len(loaded) <= LOADED_LIMIT + 1
+    assert len(loaded) <= 64 + 1
     assert all(log.read(offset, 1, 400) for offset in range(400))
-    assert len([segment for segment in log.segments if segment._index is not None]) <= LOADED_LIMIT + 1
+    assert len([segment for segment in log.segments if segment._index is not None]) <= 64 + 1

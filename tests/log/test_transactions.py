@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.log.file_pool import LOADED_LIMIT
+from pykbroker.log.file_pool import FEWEST_LOADED_BYTES
 from pykbroker.log.index import ABORTED_ENTRY, AbortedTransaction, decode_aborted
 from pykbroker.log.log import Log
 from pykbroker.log.validate import AppendOrigin
@@ -89,13 +89,14 @@ def test_what_old_segments_know_of_aborted_transactions_stays_on_the_disk(
 ) -> None:
     """But for those that were used last: a week may have millions."""
     log = open_log(disk, segment_bytes=200)
-    for _ in range(LOADED_LIMIT):
+    log.pool.most_loaded_bytes = 64 * FEWEST_LOADED_BYTES
+    for _ in range(64):
         write(log, 1)
         end(log, 1, False)
         log.flush()
     in_memory = [segment for segment in log.segments if segment.aborted._entries]
-    assert len(in_memory) <= LOADED_LIMIT // 2 + 1
-    assert len(log.aborted_transactions(0, log.log_end_offset)) == LOADED_LIMIT
+    assert len(in_memory) <= 64 // 2 + 1
+    assert len(log.aborted_transactions(0, log.log_end_offset)) == 64
 
 
 @pytest.mark.parametrize("segment_bytes", [200, 1_000, 1_000_000])

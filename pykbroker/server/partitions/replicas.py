@@ -42,7 +42,6 @@ from pykbroker.errors import ApiError
 from pykbroker.log.flush import run_side_by_side
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import most_open_files
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
@@ -466,7 +465,7 @@ class Replicas:
         for partition in self:
             partition.close()
         run_all = partial(run_side_by_side, self._threads.for_each)
-        failures = self._log_dirs.close(broker_epoch, self.high_watermarks(), run_all, most_open_files())
+        failures = self._log_dirs.close(broker_epoch, self.high_watermarks(), run_all)
         for failure in failures:
             logger.error("a log could not be closed cleanly: %s", failure)
         return not failures
