@@ -9,18 +9,22 @@ not when the first compressed record comes.
 from __future__ import annotations
 
 import pkgutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from importlib import import_module
+from typing import TypeVar
 
 import trio
 
+from pykbroker.machine.network import OUT_OF_DESCRIPTORS
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from wire.records.batch import Codec, crc32c
 from wire.records.compression import compress
 
 logger = get_logger(__name__)
+
+T = TypeVar("T")
 
 AFTER_S = 0.3
 PAUSE_S = 0.005  # between two modules
@@ -62,25 +66,38 @@ def modules() -> Iterator[str]:
 
 
 async def import_the_rest(threads: Threads) -> None:
+    """Raises nothing: a broker serves without it."""
     await trio.sleep(AFTER_S)
     await import_codecs(threads)
-    with suppress(ImportError):
-        await threads.run(crc32c, b"")
-    for name in modules():
-        with suppress(ImportError):
-            await threads.run(import_module, name)
-        await trio.sleep(PAUSE_S)
+    with suppress(ImportError, OSError):
+        await when_files_open(threads, crc32c, b"")
+    with suppress(ImportError, OSError):
+        for name in await when_files_open(threads, lambda: [*modules()]):
+            with suppress(ImportError, OSError):
+                await when_files_open(threads, import_module, name)
+            await trio.sleep(PAUSE_S)
 
 
 async def import_codecs(threads: Threads) -> None:
     """Uses each of them once, and logs what is missing."""
     for codec in set(Codec) - {Codec.NONE}:
         try:
-            await threads.run(compress, codec, b"")
-        except ImportError as error:
+            await when_files_open(threads, compress, codec, b"")
+        except (ImportError, OSError) as error:
             logger.error(
                 "clients cannot use compression.type=%s: %s; install pykbroker again, with all that it depends on",
                 codec.name.lower(),
                 error,
             )
         await trio.sleep(PAUSE_S)
+
+
+async def when_files_open(threads: Threads, work: Callable[..., T], *arguments: object) -> T:
+    """Does it in a thread, and again for as long as the process has no descriptor left."""
+    while True:
+        try:
+            return await threads.run(work, *arguments)
+        except OSError as error:
+            if error.errno not in OUT_OF_DESCRIPTORS:
+                raise
+        await trio.sleep(AFTER_S)

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 import stat
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from trio.testing import MockClock
 
 from pykbroker.errors import StartError
-from pykbroker.late_imports import import_codecs
+from pykbroker.late_imports import import_codecs, import_the_rest
 from pykbroker.machine.announcing import tell_ready
 from pykbroker.testing.threads import InlineThreads
 from pykbroker_conformance.harness.process import ask_to_end, heard, inherited
@@ -114,6 +117,16 @@ async def test_a_missing_codec_is_told_of_before_a_record_needs_it(
     (record,) = caplog.records
     assert "compression.type=snappy" in record.getMessage()
     assert "cramjam" in record.getMessage()
+
+
+async def test_imports_wait_until_there_are_descriptors_again(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    imported = Mock(side_effect=[OSError(errno.EMFILE, "too many"), None, OSError(errno.EIO, "failed"), None])
+    monkeypatch.setattr("pykbroker.late_imports.modules", lambda: ["a", "b", "c"])
+    monkeypatch.setattr("pykbroker.late_imports.import_module", imported)
+    await import_the_rest(InlineThreads())
+    assert [each.args[0] for each in imported.call_args_list] == ["a", "a", "b", "c"]
 
 
 def test_nothing_is_left_to_import_when_the_package_may_be_gone() -> None:
