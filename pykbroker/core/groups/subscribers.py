@@ -204,6 +204,11 @@ class TopicIds:
             found = self._found[key] = frozenset(topic.topic_id for topic in topics)
         return found
 
+    def readers(self) -> int:
+        """How many an assignor looks at: each member once if all read the same, and else once for each of its topics."""
+        wanted = [self.of(member_id) for member_id in self._group.members]
+        return len(wanted) if len(set(wanted)) <= 1 else sum(map(len, wanted))
+
 
 def heard(
     draft: GroupDraft[Any], member_id: str, current: Any, before: Any, is_whole: bool

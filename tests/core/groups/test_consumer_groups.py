@@ -174,6 +174,16 @@ def test_a_large_group_does_not_hold_up_the_others() -> None:
     assert (len(a.partitions()), len(b.partitions())) == (1_500, 1_500)
 
 
+@pytest.mark.parametrize("differs", [False, True])
+def test_members_that_read_different_topics_count_once_for_each(differs: bool) -> None:
+    topics = [f"t{number}" for number in range(200)]
+    d = Consumers(**dict.fromkeys(topics, 1))
+    for name in "abcde":
+        Consumer(d, name, *topics).join()
+    d.holds_long = True
+    assert (Consumer(d, "f", *topics[differs:]).join() is PARKED) == differs
+
+
 def test_what_a_thread_decides_and_does_not_fit_leaves_nothing() -> None:
     d = Consumers(rules()._replace(max_batch_bytes=lambda: 9_000), t=3_000)
     a = Consumer(d, "a", "t")

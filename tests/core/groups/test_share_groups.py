@@ -55,6 +55,17 @@ def test_many_that_join_are_looked_at_one_by_one(monkeypatch: pytest.MonkeyPatch
     assert Counter(member.owned[T][0] for member in members) == dict.fromkeys(range(10), 3)
 
 
+def test_many_members_that_read_different_topics_do_not_hold_up_other_groups() -> None:
+    topics = [f"t{number}" for number in range(200)]
+    driver = Sharers(**dict.fromkeys(topics, 1))
+    members = [Sharer(driver, name, *topics[name == "f" :]) for name in "abcdef"]
+    for member in members:
+        member.beat()
+    driver.advance(1_000)
+    driver.holds_long = True
+    assert members[0].beat() is PARKED
+
+
 def test_a_member_that_joins_hears_soon_even_if_no_state_comes() -> None:
     driver = Sharers(t=1)
     driver.holds = True

@@ -16,7 +16,7 @@ def renew_target(draft: Draft) -> None:
         member_id: Reader(topics.of(member_id), group.target(member_id), member.metadata.instance_id)
         for member_id, member in group.members.items()
     }
-    draft.looks_at(sum(topics.sizes.values()) + len(members))
+    draft.looks_at(topics.readers() + sum(topics.sizes.values()))
     default = draft.rules.assignors[0]
     assignor = group.preferred_assignor(default)
     if assignor not in ASSIGNORS:  # the group was in the care of a Kafka that has one of its own

@@ -73,12 +73,14 @@ def share_out(
         return {}
     most = -(-len(members) // len(places))  # members of a place
     room = dict.fromkeys(places, most)
+    topics = dict.fromkeys(topic for topic, _ in places)
     wanted = quotas(len(members), most * len(places))
     found: dict[str, set[TopicIdPartition]] = {}
     for member_id, quota in zip(members, wanted, strict=True):
         mine = found[member_id] = set()
-        for topic, partitions in held.get(member_id, NOTHING).items():
-            for partition in sorted(partitions):
+        had = held.get(member_id, NOTHING)
+        for topic in had if len(had) <= len(topics) else topics:  # it is asked for each topic by itself, too
+            for partition in sorted(had.get(topic, ())):
                 if len(mine) < quota and room.get((topic, partition)):
                     mine.add((topic, partition))
                     room[topic, partition] -= 1

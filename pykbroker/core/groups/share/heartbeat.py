@@ -110,7 +110,7 @@ def renew_targets(draft: Draft) -> None:
     """Raises: Later."""
     group, topics = draft.group, TopicIds(draft)
     made = group.states.made
-    draft.looks_at(len(group.members) + sum(len(each.partitions) for each in made.values()))
+    draft.looks_at(topics.readers() + sum(len(each.partitions) for each in made.values()))
     wants = {member_id: topics.of(member_id).intersection(made) for member_id in group.members}
     sizes = {topic_id: each.partitions for topic_id, each in made.items()}
     draft.write_targets(assign(wants, sizes, group.targets), draft.now_ms)
