@@ -69,20 +69,25 @@ class WorkerThreads:
         *arguments: *Arguments,
         limiter: trio.CapacityLimiter | None = None,
     ) -> T:
-        has_begun = False
+        # Trio would carry a failure in a cycle of references. That keeps all that the work had in its hands, maybe many
+        # megabytes of a refused batch, until the collector comes.
+        results: list[T] = []
+        failures: list[Exception] = []
 
-        def begin() -> T:
-            nonlocal has_begun
-            has_begun = True
-            return work(*arguments)
+        def begin() -> None:
+            try:
+                results.append(work(*arguments))
+            except Exception as error:
+                failures.append(error)
 
         try:
-            return await trio.to_thread.run_sync(begin, limiter=limiter)
+            await trio.to_thread.run_sync(begin, limiter=limiter)
         except RuntimeError as error:
-            if has_begun:
-                raise
             self._complain(error)
-        return work(*arguments)
+            begin()
+        if failures:
+            raise failures.pop()
+        return results.pop()
 
     async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
         apart = Apart(main)

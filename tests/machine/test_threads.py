@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import threading
+import weakref
+from contextlib import suppress
 
 import pytest
 import trio
@@ -93,3 +96,20 @@ async def test_a_worker_tells_the_loop_in_order_how_its_work_ended() -> None:
         worker.close()
         nursery.cancel_scope.cancel()
     assert seen == [(None, main), (failure, main), (None, main), (failure, main)]
+
+
+async def test_what_failed_work_had_in_its_hands_is_freed_at_once() -> None:
+    held = []
+
+    def fail() -> None:
+        batch = {"large"}
+        held.append(weakref.ref(batch))
+        raise ValueError("refused")
+
+    gc.disable()
+    try:
+        with suppress(ValueError):
+            await WorkerThreads().run(fail)
+        assert [each() for each in held] == [None]
+    finally:
+        gc.enable()
