@@ -63,7 +63,8 @@ def what_is_missing() -> str | None:
 
 def is_there() -> bool:
     """Whether this text is compiled for this Python."""
-    return any(made_folder().glob(f"walk{sysconfig.get_config_var('EXT_SUFFIX')}"))
+    folder, suffix = made_folder(), sysconfig.get_config_var("EXT_SUFFIX")
+    return all((folder / f"{name}{suffix}").exists() for name in wire.records.COMPILED)
 
 
 def made_folder() -> Path:

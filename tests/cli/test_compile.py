@@ -13,6 +13,7 @@ import wire.records
 from pykbroker.cli.compile import compile as compile_command
 from pykbroker.errors import StartError
 from pykbroker.machine import compiling
+from wire.records import COMPILED
 
 run = compile_command.callback
 assert run is not None
@@ -74,10 +75,11 @@ def test_what_a_tool_says_is_shown_when_it_fails(monkeypatch: pytest.MonkeyPatch
 
 def test_loops_that_were_compiled_of_another_text_are_not_used(package: Path) -> None:
     """Also where only the types have changed on which they rely."""
-    name = f"walk{sysconfig.get_config_var('EXT_SUFFIX')}"
     for text in ("walk.py", "batch.py"):
         compiling.made_folder().mkdir()
-        (compiling.made_folder() / name).touch()
+        for name in COMPILED:
+            assert not compiling.is_there(), "a run that was interrupted leaves some"
+            (compiling.made_folder() / f"{name}{sysconfig.get_config_var('EXT_SUFFIX')}").touch()
         assert compiling.is_there()
         with open(package / text, "a") as file:
             file.write("# a newer version\n")
