@@ -173,9 +173,12 @@ def read_one(
         if partition.settings.compression_type == "zstd":
             raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
         if ctx.version < FIRST_WITH_BATCHES:
-            from pykbroker.api.message_sets import read_message_set
-
-            return read_message_set(ctx.version, partition, wanted, left, min_one)
+            if not partition.settings.message_downconversion_enable:
+                raise ApiError(
+                    ErrorCode.UNSUPPORTED_VERSION,
+                    f"{partition.topic} has message.downconversion.enable=false, and Fetch v{ctx.version} needs it",
+                )
+            left, min_one = 0, False  # message_sets.py adds the records
     limit, epoch = wanted.max_bytes, wanted.last_fetched_epoch
     return partition.read(
         wanted.fetch_offset,

@@ -6,13 +6,14 @@ The codes, and which fault wins where there are two, are those of Apache Kafka 3
 from __future__ import annotations
 
 import struct
-from collections.abc import Coroutine
 from typing import Any
 from zlib import crc32
 
 import pytest
 import trio
 
+from pykbroker.api.long_requests import settled
+from pykbroker.log.old_message_formats import convert_down
 from pykbroker.log.validate import AppendOrigin
 from tests.batches import records_in
 from tests.server.data_path import NOW_MS, DataPath, batch, topic
@@ -56,14 +57,7 @@ def produce(broker: DataPath, records: bytes | None, version: int = 2, acks: int
     request = ProduceRequest(
         acks=acks, timeout_ms=1000, topic_data=[TopicProduceData(name="t", partition_data=data)]
     )
-    response = broker.handle("produce", version, request)
-    if isinstance(response, Coroutine):  # it takes long to convert
-
-        async def wait() -> Any:
-            return await response
-
-        response = trio.run(wait)
-    (each,) = response.responses
+    (each,) = trio.run(settled, broker.handle("produce", version, request)).responses
     (row,) = each.partition_responses
     return row
 
@@ -73,7 +67,7 @@ def fetch(
 ) -> Any:
     asked = FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=limit)
     request = FetchRequest(max_bytes=total, topics=[FetchTopic(topic="t", partitions=[asked])])
-    (each,) = broker.handle("fetch", version, request).responses
+    (each,) = trio.run(settled, broker.handle("fetch", version, request)).responses
     (row,) = each.partitions
     return row
 
@@ -416,3 +410,16 @@ def test_nothing_is_shown_beyond_the_high_watermark(broker: DataPath) -> None:
     append(broker, batch())
     for version in range(4):
         assert (fetch(broker, 0, version).high_watermark, offsets(fetch(broker, 0, version))) == (0, [])
+
+
+def test_batches_are_converted_beside_the_loop(broker: DataPath, monkeypatch: pytest.MonkeyPatch) -> None:
+    on_loop = []
+
+    def convert(*arguments: Any) -> tuple[list[bytes], int]:
+        on_loop.append(trio.lowlevel.in_trio_run())
+        return convert_down(*arguments)
+
+    monkeypatch.setattr("pykbroker.api.message_sets.convert_down", convert)
+    broker.have(topic("t"))
+    append(broker, build_batch([Record(0, NOW_MS, None, b"v")]))
+    assert (offsets(fetch(broker)), on_loop) == ([0], [False])

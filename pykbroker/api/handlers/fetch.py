@@ -22,7 +22,7 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from pykbroker.api.context import AtOnceOrLater, Context
-from pykbroker.api.fetch_reading import UNKNOWN, Reading, find, reached, read, refused
+from pykbroker.api.fetch_reading import FIRST_WITH_BATCHES, UNKNOWN, Reading, find, reached, read, refused
 from pykbroker.api.long_requests import settled
 from pykbroker.api.partitions import FAILURES, LEADER_ERRORS, node_endpoints
 from pykbroker.core.fetch_sessions import Answers, FetchPlan, SessionKey, SessionPartition, partitions_of
@@ -81,7 +81,7 @@ def serve(
             return refuse_follower(ctx, plan, replica_id)
         isolation = READ_ALL
         hear_follower(ctx, plan.partitions, request.replica_state)
-    if len(plan.partitions) > READ_AT_ONCE:
+    if len(plan.partitions) > READ_AT_ONCE or version < FIRST_WITH_BATCHES:
         return read_many(ctx, request, plan, isolation)
     reading = read(ctx, request, plan.partitions, isolation, Reading())
     if is_enough(ctx, request, reading):
@@ -100,6 +100,10 @@ async def read_in_turns(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition], isolation: int
 ) -> Reading:
     """As `read`, with others served in between if there are many."""
+    if ctx.version < FIRST_WITH_BATCHES:
+        from pykbroker.api.message_sets import read_message_sets
+
+        return await read_message_sets(ctx, request, partitions)
     reading = read(ctx, request, partitions[:READ_AT_ONCE], isolation, Reading())
     for at in range(READ_AT_ONCE, len(partitions), READ_AT_ONCE):
         await trio.lowlevel.checkpoint()
