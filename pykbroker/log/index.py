@@ -177,12 +177,13 @@ class AbortedIndex:
     Until a flush the file may lack the last ones: recovery finds them again in the batches behind the recovery point.
     """
 
-    __slots__ = ("_entries", "_files", "_saved", "path")
+    __slots__ = ("_added", "_entries", "_files", "_saved", "path")
 
     def __init__(self, files: Files, path: str) -> None:
         self._files = files
         self.path = path
         self._entries: list[AbortedTransaction] | None = None
+        self._added: list[AbortedTransaction] = []  # since the last look
         self._saved = True  # the file holds these entries; none: there is no file
 
     def _listed(self) -> list[AbortedTransaction]:
@@ -191,6 +192,9 @@ class AbortedIndex:
                 self._entries = decode_aborted(self._files.read(self.path))
             except FileNotFoundError:
                 self._entries = []
+        if self._added:
+            self._entries += self._added
+            self._added = []
         return self._entries
 
     def __iter__(self) -> Iterator[AbortedTransaction]:
@@ -198,8 +202,8 @@ class AbortedIndex:
         return iter(self._listed())
 
     def append(self, entries: Iterable[AbortedTransaction]) -> None:
-        """Raises: OSError, if the file cannot be read."""
-        self._listed().extend(entries)
+        """Reads no file: their markers stand in the log already, so nothing may fail any more."""
+        self._added += entries
         self._saved = False
 
     def truncate(self, offset: int) -> None:
@@ -210,7 +214,7 @@ class AbortedIndex:
 
     def clear(self) -> None:
         """All of them are to be found again."""
-        self._entries, self._saved = [], False
+        self._entries, self._added, self._saved = [], [], False
 
     def forget(self) -> None:
         """Drops the entries from memory, if the file has them: the next look reads them. There may be millions of a week."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -159,3 +160,22 @@ def test_the_file_is_kafkas() -> None:
         == "0000" + "0000000000000007" + "0000000000000001" + "0000000000000004" + "0000000000000002"
     )
     assert decode_aborted(data + b"torn") == [AbortedTransaction(7, 1, 4, 2)]
+
+
+def test_an_abort_is_whole_although_the_file_of_earlier_ones_cannot_be_read(
+    disk: Any, open_log: Callable[..., Log], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A marker that stood in the segment and was refused was written again at its offset, where a recovery cut the log."""
+    log = open_log(disk)
+    write(log, 1)
+    end(log, 1, False)
+    log.close()
+    log = open_log(disk, recovery_point=2, clean=True)
+    write(log, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(log.segments[-1].aborted), "_listed", Mock(side_effect=OSError("no descriptor")))
+        end(log, 1, False)
+    assert write(log, None) == 5
+    assert log.aborted_transactions(0, 5) == [(1, 0), (1, 2)]
+    log.abandon()
+    assert open_log(disk).log_end_offset == 5
