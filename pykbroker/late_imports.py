@@ -16,7 +16,7 @@ from typing import TypeVar
 
 import trio
 
-from pykbroker.machine.network import OUT_OF_DESCRIPTORS
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from wire.records import plain

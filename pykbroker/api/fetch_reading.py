@@ -2,7 +2,8 @@
 
 A partition gives what stands in the log, at most partition_max_bytes of it, all together at most max_bytes; but the first
 batch of the first partition that has one is always given whole (KIP-74). What goes beyond SEND_ABOVE is not read here but
-pointed to: the connection reads it as it sends it.
+pointed to: the connection reads it as it sends it. That keeps a file open for each partition. While the broker has none to
+spare, an answer is read into memory instead, and ends at MOST_IN_MEMORY.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from wire.messages.fetch import (
 FIRST_WITH_BATCHES = 4
 FIRST_WITH_ZSTD = 10
 FIRST_FROM_FOLLOWERS = 11
+MOST_IN_MEMORY = 2 * 1024 * 1024
 UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 
 new_row = PartitionData.cls
@@ -126,6 +128,8 @@ def read(
         elif wanted.fetch_offset < got.last_stable_offset and min(wanted.max_bytes, left) > 0:
             # A batch that does not fit goes with its list (ReplicaManager.readFromLog).
             row.aborted_transactions = None
+            if reading.byte_count and partition.log.pool.is_crowded:
+                reading.at_once = True  # waiting would not make room for it
         elif isolation == READ_ALL:
             if wanted.sent_high_watermark < got.high_watermark:
                 # Its consumers wait for that; or it may be the next leader, and alone then: it could not find out itself.
@@ -179,15 +183,11 @@ def read_one(
                     f"{partition.topic} has message.downconversion.enable=false, and Fetch v{ctx.version} needs it",
                 )
             left, min_one = 0, False  # message_sets.py adds the records
-    limit, epoch = wanted.max_bytes, wanted.last_fetched_epoch
-    return partition.read(
-        wanted.fetch_offset,
-        limit if limit < left else left,
-        isolation,
-        min_one,
-        epoch if epoch >= 0 else NO_EPOCH,
-        max(0, SEND_ABOVE - byte_count),
-    )
+    limit, epoch = min(wanted.max_bytes, left), max(wanted.last_fetched_epoch, NO_EPOCH)
+    at_once = max(0, SEND_ABOVE - byte_count)
+    if partition.log.pool.is_crowded:
+        limit = at_once = min(limit, max(0, MOST_IN_MEMORY - byte_count))
+    return partition.read(wanted.fetch_offset, limit, isolation, min_one, epoch, at_once)
 
 
 def sent_elsewhere(

@@ -9,14 +9,13 @@ another thread pins what it works on. A pool belongs to one thread; work in anot
 from __future__ import annotations
 
 import errno
-import sys
 from collections import OrderedDict
 from typing import Protocol
 
 from pykbroker.machine.files import File, Files
 
 DEFAULT_LIMIT = 512
-LAST_DESCRIPTORS = 128  # half of those that no client can have (machine/network.py)
+PINNED_BY_A_FLUSH = 6  # files, as a rule
 MOST_LOADED_BYTES = 128 * 1024 * 1024
 """Of the indexes of sealed segments in memory: one has 5 MiB at most, for 1 GiB of small batches."""
 FEWEST_LOADED_BYTES = 128 * 1024
@@ -84,24 +83,31 @@ class Handle:
 
 
 class FilePool:
-    """The handles that are open. limit: how many may be; pinned ones are let through above it. scarce_from: a descriptor
-    with such a number is among the last of the process, and the pool gives back another one for it.
-    """
+    """The handles that are open. limit: how many may be; pinned ones are let through above it."""
 
-    def __init__(self, files: Files, limit: int = DEFAULT_LIMIT, scarce_from: int = sys.maxsize) -> None:
+    def __init__(self, files: Files, limit: int = DEFAULT_LIMIT) -> None:
         self.files = files
         self.limit = limit
         self.pinned = 0  # handles
         self.most_loaded_bytes = MOST_LOADED_BYTES
-        self._scarce_from = scarce_from
         self._open: OrderedDict[Handle, None] = OrderedDict()
         self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # with their bytes
         self._loaded_bytes = 0
 
     @classmethod
     def of_process(cls, files: Files, most_files: int) -> FilePool:
-        """For all logs of a process that may have so many files open. Three quarters of these stay for connections."""
-        return cls(files, most_files // 4, most_files - min(most_files // 8, LAST_DESCRIPTORS))
+        """For all logs of a process that may have so many files open. It is half of what no client can have."""
+        return cls(files, most_files // 8)
+
+    @property
+    def is_crowded(self) -> bool:
+        """Readers should pin no more: the other half is for flushes."""
+        return 2 * self.pinned >= self.limit
+
+    @property
+    def most_flushes(self) -> int:
+        """That may be under way together."""
+        return max(1, self.limit // 2 // PINNED_BY_A_FLUSH)
 
     def make_room_and_open(self, handle: Handle, create: bool) -> File:
         if handle.retired:
@@ -109,8 +115,6 @@ class FilePool:
         while len(self._open) >= self.limit and self._close_one():
             pass
         file = self.files.open(handle.path, create=create)
-        if file.fileno() >= self._scarce_from:
-            self._close_one()
         self._open[handle] = None
         return file
 

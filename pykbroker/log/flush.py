@@ -23,7 +23,7 @@ from pykbroker.log.file_pool import FilePool, Handle
 from pykbroker.log.producers import SNAPSHOT_SUFFIX
 from pykbroker.log.recovery import RecoveredLog, first_unflushed
 from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offset_name
-from pykbroker.machine.files import File, Files
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS, File, Files
 
 SEGMENTS_AT_ONCE = 16  # that one flush covers
 CLOSED_AT_ONCE = 512  # logs: 3,000 that were just written take a fifth to a half less time than with 64
@@ -179,7 +179,8 @@ class FlushedLog:
             self._directory_changed = self.epochs.unsynced = True
             self._is_id_durable = False
             self._unsynced_snapshots[:0] = [offset for offset in job.snapshots if offset in self._snapshots]
-            if job.error is not None:
+            # A directory that could not even be opened has lost nothing.
+            if job.error is not None and job.error.errno not in OUT_OF_DESCRIPTORS:
                 self.failure = job.error
 
     def flush(self) -> None:
@@ -229,6 +230,7 @@ class FlushedLog:
         """
         if job is not None:
             self.end_flush(job)
+            self.failure = self.failure or job.error  # nobody tries again
         if job is not None and job.done:
             try:
                 following = self.begin_flush()
@@ -276,7 +278,8 @@ RunAll = Callable[[Sequence[FlushJob]], None]
 def run_one_by_one(jobs: Sequence[FlushJob]) -> None:
     """The plain `RunAll`."""
     for job in jobs:
-        run_noting_errors(job)
+        with suppress(OSError):  # it stands in the job
+            job.run()
 
 
 def run_side_by_side(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
@@ -293,12 +296,6 @@ def sync_of_job(each: tuple[FlushJob, File]) -> None:
 def finish_noting_errors(job: FlushJob) -> None:
     with suppress(OSError):
         job.finish()
-
-
-def run_noting_errors(job: FlushJob) -> None:
-    """What fails stands in the job's `error`."""
-    with suppress(OSError):
-        job.run()
 
 
 def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:

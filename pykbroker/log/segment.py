@@ -285,13 +285,10 @@ class Segment:
             stop, next_offset = self._last_boundary(start, max_bytes, min_one)
             if stop == start:
                 return b""
-        is_pointed_to = at_once is not None and stop - start > at_once
-        if is_pointed_to and not min_one and self._pool.pinned >= self._pool.limit:
-            return b""  # one fetch may be of more partitions than there can be open files
         if len(self._ends) >= REMEMBERED_ENDS:
             self._ends.clear()
         self._ends[next_offset] = stop
-        if is_pointed_to:
+        if at_once is not None and stop - start > at_once:
             return FileSlice(self.handle, start, stop - start, next_offset)
         data = self.handle.open().pread(stop - start, start)
         if len(data) < stop - start:

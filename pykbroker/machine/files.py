@@ -193,6 +193,9 @@ def readable(path: str) -> str:
     return path.encode(errors="surrogateescape").decode(errors="replace")
 
 
+OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
+
+
 def most_open_files() -> int:
     """That this process may have, with its connections."""
     if sys.platform == "win32":

@@ -19,25 +19,23 @@ from typing import Protocol
 import trio
 
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import most_open_files
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS, most_open_files
 from pykbroker.machine.poller import Poller, new_poller
 from pykbroker.machine.transport import SocketTransport, Transport, end
 
-OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
 # What ends an accept; any other error belongs to one client, that was gone before it was taken.
 NOT_THE_CLIENT = (*OUT_OF_DESCRIPTORS, errno.ENOBUFS, errno.ENOMEM, errno.EBADF, errno.EINVAL)
 
 # A port that was left may be listened on at once. On Windows that is always so, and SO_REUSEADDR takes one that is in use.
 BOUND_AGAIN: int = getattr(socket, "SO_EXCLUSIVEADDRUSE", socket.SO_REUSEADDR)
 
-# Descriptors that clients cannot have: logs, the store and modules that are imported late have to be opened too.
-KEPT_DESCRIPTORS = 256
-
 
 def most_descriptors() -> int:
-    """Connections get those below: the system always hands out the lowest that is free."""
-    limit = most_open_files()
-    return limit - min(limit // 4, KEPT_DESCRIPTORS)
+    """Connections get those below: the system always hands out the lowest that is free.
+
+    Of the last quarter, logs may keep half (log/file_pool.py). The rest is for the store, and for what is open for a moment.
+    """
+    return most_open_files() * 3 // 4
 
 
 class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):

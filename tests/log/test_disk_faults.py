@@ -5,9 +5,11 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from pykbroker.log.flush import close_logs, run_one_by_one
 from pykbroker.log.log import Log
 from tests.batches import first_offsets
 from tests.log.figures import figures
@@ -111,6 +113,21 @@ def test_after_a_failed_fsync_nothing_more_is_appended(disk: Any, open_log: Call
     assert first_offsets(log) == [0]
     log.close()
     assert open_log(disk).log_end_offset == 3
+
+
+def test_a_flush_that_found_no_descriptor_can_be_tried_again_but_such_a_stop_is_not_clean(
+    disk: Any, open_log: Callable[..., Log], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log = open_log(disk)
+    log.append(BATCH, 0, 1000)
+    refusal = OSError(errno.EMFILE, "too many")
+    monkeypatch.setattr(type(disk), "sync_directory", Mock(side_effect=[refusal, None, refusal]))
+    with pytest.raises(OSError, match="too many"):
+        log.flush()
+    assert (log.recovery_point, log.append(BATCH, 0, 1000).base_offset) == (0, 3)
+    log.flush()
+    assert log.recovery_point == 6
+    assert close_logs([log], run_one_by_one) == [refusal]
 
 
 def test_a_flush_in_another_thread_covers_what_was_there_when_it_began(

@@ -419,7 +419,7 @@ def test_names_of_logs() -> None:
 def test_a_real_disk_from_start_to_stop(tmp_path: Path) -> None:
     path = str(tmp_path / "data")
     small = TopicSettings(segment_bytes=400, index_interval_bytes=0)
-    dirs = LogDirs.open(DiskFiles(), [path], most_files=32)
+    dirs = LogDirs.open(DiskFiles(), [path], most_files=64)
     dirs.identify(0, "abc")
     dirs.load()
     for partition in range(20):
@@ -430,7 +430,7 @@ def test_a_real_disk_from_start_to_stop(tmp_path: Path) -> None:
     assert 0 < sum(each.handle.file is not None for each in segments) <= 8
     dirs.abandon()
     for clean in (False, True):
-        dirs = LogDirs.open(DiskFiles(), [path], most_files=32)
+        dirs = LogDirs.open(DiskFiles(), [path], most_files=64)
         dirs.identify(0, "abc")
         dirs.load()
         wake_all(dirs, small)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -15,7 +14,6 @@ from pykbroker.log.epochs import LeaderEpochs
 from pykbroker.log.file_pool import FEWEST_LOADED_BYTES, FilePool, Handle
 from pykbroker.log.index import OffsetIndex, TimeIndex
 from pykbroker.log.log_dir_owner import read_meta_properties
-from pykbroker.machine.files import DiskFiles
 
 
 def epochs_of(disk: Any, *pairs: tuple[int, int]) -> LeaderEpochs:
@@ -211,16 +209,6 @@ def test_pinned_files_are_not_closed(disk: Any) -> None:
     assert pinned[0].file is not None
     pinned[0].unpin()
     assert pinned[0].file is None
-
-
-def test_the_last_descriptors_of_the_process_are_left_to_others(tmp_path: Path) -> None:
-    """Clients have all the lower ones."""
-    pool = FilePool(DiskFiles(), limit=100, scarce_from=0)
-    handles = [Handle(pool, str(tmp_path / f"f{n}")) for n in range(5)]
-    for handle in handles:
-        handle.open(create=True)
-    assert [handle.file is not None for handle in handles] == [False] * 4 + [True]
-    pool.close()
 
 
 def test_large_indexes_count_by_their_size(disk: Any) -> None:

@@ -18,7 +18,8 @@ import trio
 
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.machine.clock import Clock
-from pykbroker.machine.network import OUT_OF_DESCRIPTORS, ListeningSocket
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS
+from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Transport
 from pykbroker.program_log import get_logger

@@ -106,6 +106,7 @@ class Replicas:
             Pipelines(),
             others_may_lead,
             LONGEST_SILENCE_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
+            flushes=trio.Semaphore(log_dirs.pool.most_flushes),
         )
         self.throttles = Throttles()
         self._set_rates(config)

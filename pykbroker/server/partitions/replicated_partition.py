@@ -17,6 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+import trio
+
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.replication.in_sync_replicas import IsrQuestion, Leadership
@@ -38,6 +40,7 @@ class ReplicaRules(NamedTuple):
     """Of a broker. lag_ms: replica.lag.time.max.ms. reads_nearest: consumers read from followers, which therefore hear of a
     new high watermark at once, and not with the next records. pipelines: of all its partitions; None: of each its own.
     others_may_lead: by now, since its session may be over. silence_ms: a follower that lives fetches more often.
+    flushes: as in StoredPartition; None: each partition has one at a time.
     """
 
     lag_ms: int = 30_000
@@ -45,6 +48,7 @@ class ReplicaRules(NamedTuple):
     pipelines: Pipelines | None = None
     others_may_lead: Callable[[], bool] = lambda: False
     silence_ms: int = 3_000
+    flushes: trio.Semaphore | None = None
 
 
 class ReplicatedPartition(StoredPartition):
@@ -82,7 +86,7 @@ class ReplicatedPartition(StoredPartition):
         threads: Threads,
         rules: ReplicaRules,
     ) -> None:
-        super().__init__(topic, index, log, clock, threads)
+        super().__init__(topic, index, log, clock, threads, rules.flushes or trio.Semaphore(1))
         self.settings = settings
         self._broker_id = broker_id
         self._rules = rules

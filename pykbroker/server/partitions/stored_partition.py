@@ -36,6 +36,7 @@ class StoredPartition(ReadablePartition):
     """
 
     __slots__ = (
+        "_flushes",
         "_flushing",
         "_parked",
         "_threads",
@@ -48,8 +49,12 @@ class StoredPartition(ReadablePartition):
         "unreadable_from",
     )
 
-    def __init__(self, topic: str, index: int, log: Log, clock: Clock, threads: Threads) -> None:
+    def __init__(
+        self, topic: str, index: int, log: Log, clock: Clock, threads: Threads, flushes: trio.Semaphore
+    ) -> None:
+        """flushes: that may be under way together. Each has some files open."""
         super().__init__(topic, index, log, clock)
+        self._flushes = flushes
         self._threads = threads
         self._parked: trio.lowlevel.ParkingLot | None = None
         self._flushing = False
@@ -107,6 +112,10 @@ class StoredPartition(ReadablePartition):
         self.count_committed()
 
     async def _flush_in_thread(self) -> None:
+        if self._flushes.value:
+            self._flushes.acquire_nowait()  # a round of the loop would add to each flush
+        else:
+            await self._flushes.acquire()
         log = self.log
         self.flushed_ms = self._clock.monotonic_ms()
         upto, done = log.log_end_offset, -1
@@ -122,6 +131,8 @@ class StoredPartition(ReadablePartition):
         except OSError as error:
             self.note_storage_failure(error)
             raise
+        finally:
+            self._flushes.release()
 
     def note_storage_failure(self, error: OSError) -> None:
         """One line for the first of a row of failures: a full disk meets every producer at once.

@@ -12,7 +12,6 @@ import trio
 
 from pykbroker.errors import ApiError
 from pykbroker.log import move_switch
-from pykbroker.log.flush import run_noting_errors
 from pykbroker.log.log import Log
 from pykbroker.log.log_dir_owner import LogDir
 from pykbroker.log.log_dirs import LogDirs
@@ -160,6 +159,6 @@ class LogMoves:
         """Raises: OSError."""
         while (job := log.begin_flush()) is not None:
             try:
-                await self._threads.run(run_noting_errors, job)
+                await self._threads.run(job.run)
             finally:
                 log.end_flush(job)
