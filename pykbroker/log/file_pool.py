@@ -3,7 +3,7 @@
 A broker with thousands of partitions would run out of descriptors if each segment held one. A Handle opens its file at
 first use and gives it back when others need the room: the first one found that was not used since the last search (second
 chance), so that using a file costs no more than setting a flag. A pinned handle is never closed under its user: a flush in
-another thread pins what it works on. A pool belongs to one thread; work in another one opens files by a pool of its own.
+another thread pins what it works on. Only one thread opens files by a pool; work in another one has a pool of its own.
 """
 
 from __future__ import annotations

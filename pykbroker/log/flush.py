@@ -168,7 +168,7 @@ class FlushedLog:
             self._is_id_durable = True
 
     def end_flush(self, job: FlushJob) -> None:
-        """Takes a job's outcome in. After a failure the log takes no more appends: what the disk holds is unknown."""
+        """Takes a job's outcome in. After a failed sync the log takes no more appends: what the disk holds is unknown."""
         job.release()
         if job.done:
             if job.cuts == self.cuts:  # else other records may stand there by now

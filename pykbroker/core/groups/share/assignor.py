@@ -79,7 +79,8 @@ def share_out(
     for member_id, quota in zip(members, wanted, strict=True):
         mine = found[member_id] = set()
         had = held.get(member_id, NOTHING)
-        for topic in had if len(had) <= len(topics) else topics:  # it is asked for each topic by itself, too
+        # The shorter of the two: where topics are shared out one by one, all that a member had would be walked for each.
+        for topic in had if len(had) <= len(topics) else topics:
             for partition in sorted(had.get(topic, ())):
                 if len(mine) < quota and room.get((topic, partition)):
                     mine.add((topic, partition))
