@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import statistics
 import struct
-import time
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -24,6 +23,7 @@ from tests.api.login_visitor import (
     client_login,
 )
 from tests.server.memory import frame
+from tests.work import counting_builtins
 from wire.errors import ErrorCode
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
@@ -249,18 +249,16 @@ async def test_whoever_has_a_token_is_its_owner(autojump_clock: Any) -> None:
         assert not await visitor.is_in()
 
 
-async def test_a_login_by_scram_is_quick() -> None:
-    """200 a second leave most of the processor to others, and no message holds up the loop for a millisecond."""
-    house = House()
-    spent_ms = []
-    for _ in range(20):
-        visitor = house.visitor()
-        await visitor.pick("SCRAM-SHA-512")
-        client = client_login("SCRAM-SHA-512", "alice", PASSWORDS["alice"])
-        message: bytes | None = client.first()
-        while message is not None:
-            began = time.thread_time()
+async def test_a_login_by_scram_holds_up_nobody() -> None:
+    """The client salts the password, which takes milliseconds. The broker has a few hashes to make."""
+    house, calls = House(), Counter[str]()
+    visitor = house.visitor()
+    await visitor.pick("SCRAM-SHA-512")
+    client = client_login("SCRAM-SHA-512", "alice", PASSWORDS["alice"])
+    message: bytes | None = client.first()
+    while message is not None:
+        with counting_builtins(calls):
             answer = await visitor.send(message)
-            spent_ms.append((time.thread_time() - began) * 1000)
-            message = client.answer(bytes(answer.auth_bytes))
-    assert statistics.median(spent_ms) < 1
+        message = client.answer(bytes(answer.auth_bytes))
+    assert await visitor.is_in()
+    assert calls["pbkdf2_hmac"] == 0 < calls["hmac_digest"] < 10

@@ -10,8 +10,7 @@ import base64
 import hashlib
 import hmac
 import logging
-import statistics
-import time
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -26,6 +25,7 @@ from tests.api.login_visitor import AUTHENTICATE, PASSWORDS, VERSIONS, House, Vi
 from tests.clocks import NOW_MS
 from tests.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 from tests.server.memory import frame
+from tests.work import counting_builtins
 from wire.errors import ErrorCode
 from wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 
@@ -391,27 +391,26 @@ async def test_a_wrong_name_is_answered_like_a_wrong_password(autojump_clock: An
         assert answers[0] == answers[1]
 
 
-def spent_us(house: House, mechanism: str, user: str) -> float:
-    """The broker's processor time for a login with a wrong password."""
+def hashes_made(house: House, mechanism: str, user: str) -> Counter[str]:
+    """By the broker, for a login with a wrong password. They are what takes its time."""
     exchange, client = house.offered.begin(mechanism), client_login(mechanism, user, "wrong")
-    message, spent_ns = client.first(), 0
+    message, calls = client.first(), Counter[str]()
     while True:
-        began = time.thread_time_ns()
         try:
-            answer = exchange.step(message)
+            with counting_builtins(calls):
+                answer = exchange.step(message)
         except LoginRefused:
-            return (spent_ns + time.thread_time_ns() - began) / 1000
-        spent_ns += time.thread_time_ns() - began
+            return Counter(name for name in calls.elements() if "hmac" in name or "digest" in name)
         assert isinstance(answer, bytes)
         message = client.answer(answer) or b""
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", SHA_256, SHA_512])
 def test_a_wrong_name_takes_as_long_as_a_wrong_password(mechanism: str) -> None:
-    house = House()
-    pairs = [(spent_us(house, mechanism, "alice"), spent_us(house, mechanism, "nobody")) for _ in range(100)]
-    known, unknown = (statistics.median(each) for each in zip(*pairs, strict=True))
-    assert unknown == pytest.approx(known, rel=0.5)
+    """SCRAM makes up a credential by one hash, where it would read that of a user."""
+    known, unknown = (hashes_made(House(), mechanism, user) for user in ("alice", "nobody"))
+    assert known
+    assert unknown == known + Counter(hmac_digest=int(mechanism != "PLAIN"))
 
 
 async def test_the_challenge_does_not_tell_whether_there_is_such_a_user() -> None:

@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-import time
+from itertools import count
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -140,9 +140,7 @@ def test_growing_memory_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
         run(Target("planted", PLAIN, takes), 3, range(100_000))
 
 
-def test_it_ends_in_time() -> None:
-    begun = time.monotonic()
-    tally = run(Target("plain", PLAIN, accept), 3, iter(int, 1), seconds=0.05)
-    assert time.monotonic() - begun < 5
+def test_it_ends_when_its_time_is_over_although_there_are_more_frames() -> None:
+    tally = run(Target("plain", PLAIN, accept), 3, count(1), seconds=0.05)
     assert tally.values >= 64
     assert tally.refused == 0

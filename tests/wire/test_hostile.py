@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-import time
 import tracemalloc
 from collections.abc import Callable
 from random import Random
@@ -13,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.wire.declared import MESSAGES, versions
+from tests.work import at_most_lines
 from wire.errors import WireError
 from wire.messages.fetch import FetchRequest
 from wire.messages.list_offsets import ListOffsetsResponse
@@ -42,14 +42,13 @@ def test_a_claimed_size_costs_nothing(message: object, version: int, data: bytes
         # Each kind of buffer has a parser of its own, made at its first use.
         assert is_refused(parser, buffer)
         tracemalloc.start()
-        begun = time.process_time()
         refused = is_refused(parser, buffer)
-        took = time.process_time() - begun
         _, peak = tracemalloc.get_traced_memory()
         tracemalloc.stop()
         assert refused
-        assert took < 0.5
         assert peak < 100_000
+        with at_most_lines(5_000):
+            assert is_refused(parser, buffer)
 
 
 def is_refused(parser: Callable[..., object], buffer: bytes | bytearray) -> bool:
@@ -61,13 +60,12 @@ def is_refused(parser: Callable[..., object], buffer: bytes | bytearray) -> bool
     return False
 
 
-def test_a_large_malformed_message_is_not_read_a_second_time() -> None:
+def test_a_large_malformed_message_is_not_read_a_second_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """The reference would take many seconds of CPU time to explain it."""
     data = struct.pack(">i", 300_000) + b"\x00\x01t" * 299_999 + b"\x00\x09t"
-    begun = time.process_time()
+    monkeypatch.setattr("wire.reference.reference_parse", None)
     with pytest.raises(WireError, match="MetadataRequest v1"):
         MetadataRequest.parse(1, data)
-    assert time.process_time() - begun < 3
 
 
 @given(st.binary(max_size=200), st.integers(0, 2**32 - 1))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import time
+import tracemalloc
 from random import Random
 
 import pytest
 
 from pykbroker.core.cluster import entity_configs
 from pykbroker.core.cluster.entity_configs import Config, EntityConfigs
+from tests.work import at_most_lines
 
 NAMES = [f"users/{number}" for number in range(20)]
 
@@ -31,19 +32,16 @@ def test_changes(seed: int) -> None:
         assert configs.changed_since(before) == changed
 
 
-def test_a_change_costs_the_same_among_many() -> None:
-    """Copied or compared as a whole, 50,000 entities would take a hundred times as long as 500."""
-
-    def cost(count: int) -> float:
-        configs = EntityConfigs.of((f"users/{number}", {"a": "1"}) for number in range(count))
-        began = time.process_time()
-        for number in range(300):
-            after = configs.with_config(f"users/new{number}", {"a": "1"})
-            assert len(after.changed_since(configs)) == 1
-            configs = after
-        return time.process_time() - began
-
-    assert cost(50_000) < 30 * cost(500)
+def test_a_change_among_many_copies_few_and_compares_few() -> None:
+    """A copy of all 50,000 would take more than a megabyte."""
+    configs = EntityConfigs.of((f"users/{number}", {"a": "1"}) for number in range(50_000))
+    tracemalloc.start()
+    after = configs.with_config("users/new", {"a": "1"})
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 100_000
+    with at_most_lines(5_000):
+        assert after.changed_since(configs) == {"users/new": {"a": "1"}}
 
 
 def test_who_compares_all_settings_looks_at_few(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 import pytest
@@ -29,6 +28,7 @@ from pykbroker.core.security.acls import (
     without_entries,
 )
 from pykbroker.core.security.operations import AclOperation, Kind, bits
+from tests.work import at_most_lines
 
 READ, WRITE, DESCRIBE = AclOperation.READ, AclOperation.WRITE, AclOperation.DESCRIBE
 TOPIC, GROUP = Kind.TOPIC, Kind.GROUP
@@ -177,17 +177,16 @@ def test_super_users_may_do_everything() -> None:
 
 @pytest.mark.parametrize("form", [LITERAL, PREFIXED])
 def test_many_acls_make_no_decision_slow(form: int) -> None:
-    """100,000 ACLs and 10,000 questions: a walk over all of them would take minutes."""
+    """No question walks over the 100,000 that there are."""
     acls = Acls()
     for number in range(100_000):
         entry = Entry(f"User:{number % 1000}", "*", READ, ALLOW)
         acls.put(Pattern(TOPIC, f"topic-{number}", form), with_entries({}, [entry]))
     decisions = Decisions(acls)
-    began = time.process_time()
-    for number in range(10_000):
-        rights = decisions.rights(f"User:{number % 1000}", HERE, TOPIC, f"topic-{number}")
+    for number in range(0, 100_000, 999):
+        with at_most_lines(500):
+            rights = decisions.rights(f"User:{number % 1000}", HERE, TOPIC, f"topic-{number}")
         assert rights >> READ & 1
-    assert time.process_time() - began < 2
     assert decisions.rights("User:5", HERE, TOPIC, "topic-5") == bits(READ, DESCRIBE)
 
 
