@@ -6,6 +6,7 @@ import inspect
 import logging
 import signal
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -14,6 +15,13 @@ for number in {signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)}:  # Wind
     # A shell that runs the tests in the background has these ignored, and the brokers that tests start would inherit it.
     if signal.getsignal(number) is signal.SIG_IGN:
         signal.signal(number, lambda *_: None)
+
+with suppress(ImportError):  # the environment of the examples has none
+    from hypothesis import HealthCheck, settings
+
+    # It would fail a test of which one example takes 0.2 s, as any does on a busy machine.
+    settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+    settings.load_profile("untimed")
 
 
 @pytest.hookimpl(tryfirst=True)

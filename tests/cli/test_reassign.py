@@ -24,7 +24,7 @@ from wire.errors import ErrorCode
 from wire.messages.list_partition_reassignments import ListPartitionReassignmentsResponse
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=30)
 @given(st.data())
 def test_replicas_are_spread(data: st.DataObject) -> None:
     brokers = list(range(data.draw(st.integers(1, 6))))
@@ -48,7 +48,7 @@ def test_what_is_well_spread_stays() -> None:
     assert spread(now, [1, 2, 4], 2)[0] == [1, 2]
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=50)
 @given(st.data())
 def test_replicas_are_in_different_racks(data: st.DataObject) -> None:
     """One in each rack before another has a second, wherever they were."""

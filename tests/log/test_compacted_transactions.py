@@ -126,7 +126,7 @@ operation = st.one_of(
 )
 
 
-@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(st.lists(operation, max_size=50))
 def test_the_committed_table_stays_the_same(
     new_disk: Callable[[], Any], open_log: Callable[..., Log], operations: list[Any]

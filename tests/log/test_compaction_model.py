@@ -43,7 +43,7 @@ operation = st.one_of(
     st.tuples(st.just("kill")),
 )
 slow_examples = settings(
-    max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None
+    max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 
 

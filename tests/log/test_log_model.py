@@ -221,7 +221,7 @@ class Run:
             assert self.log.epochs.epoch_of(max(first, self.model.start)) == epoch
 
 
-@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(st.lists(operation, max_size=40))
 def test_the_log_is_a_list(
     new_disk: Callable[[], Any], open_log: Callable[..., Log], operations: list[Any]
@@ -236,7 +236,7 @@ def test_the_log_is_a_list(
     run.check()
 
 
-@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(st.lists(operation, max_size=30), st.integers(0, 2**32))
 def test_what_was_flushed_survives_the_machine(
     new_disk: Callable[[], Any], open_log: Callable[..., Log], operations: list[Any], seed: int

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from pykbroker.testing.disk import REMEMBERED, MemoryDisk
@@ -14,7 +14,6 @@ cut = st.tuples(st.just("truncate"), st.integers(0, 16), st.just(b""))
 fsync = st.tuples(st.just("fsync"), st.just(0), st.just(b""))
 
 
-@settings(deadline=None)  # busy machines are slow
 @given(st.lists(write | cut | fsync, max_size=12), st.integers(0, 2**32))
 def test_a_crash_keeps_a_first_part_of_what_was_not_synced(
     steps: list[tuple[str, int, bytes]], seed: int

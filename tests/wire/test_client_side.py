@@ -38,7 +38,7 @@ def test_a_request_has_its_number_and_says_who_asks() -> None:
 
 
 @given(st.lists(st.text(max_size=40), max_size=6), st.lists(st.integers(0, 90), max_size=30))
-@settings(max_examples=200, deadline=None, database=None)
+@settings(max_examples=200, database=None)
 def test_answers_survive_any_split(hosts: list[str], cuts: list[int]) -> None:
     side = asked(len(hosts))
     stream = b"".join(answer(number, host) for number, host in enumerate(hosts, 1))

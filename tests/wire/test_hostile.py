@@ -69,7 +69,7 @@ def test_a_large_malformed_message_is_not_read_a_second_time(monkeypatch: pytest
 
 
 @given(st.binary(max_size=200), st.integers(0, 2**32 - 1))
-@settings(max_examples=150, deadline=None, database=None)
+@settings(max_examples=150, database=None)
 def test_any_bytes_parse_or_raise_wire_error(data: bytes, seed: int) -> None:
     random = Random(seed)
     for _ in range(10):

@@ -69,13 +69,13 @@ def state(tree: Tree) -> object:
 
 
 @given(histories)
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 def test_the_tree_is_the_model(history: list[tuple[Operation, int]]) -> None:
     play(history, new_tree(), Model())
 
 
 @given(histories)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 def test_deciding_changes_nothing_and_the_log_makes_the_same_tree_again(
     history: list[tuple[Operation, int]],
 ) -> None:
@@ -90,7 +90,7 @@ def test_deciding_changes_nothing_and_the_log_makes_the_same_tree_again(
 
 
 @given(histories, st.data())
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 def test_a_snapshot_and_the_rest_of_the_log_make_the_same_tree(
     history: list[tuple[Operation, int]], draw: st.DataObject
 ) -> None:
@@ -112,7 +112,7 @@ def test_a_snapshot_and_the_rest_of_the_log_make_the_same_tree(
 
 
 @given(histories)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 def test_a_log_over_the_tree_that_it_made_ends_at_the_same_tree(history: list[tuple[Operation, int]]) -> None:
     """A real ZooKeeper's snapshot may hold more than its name says: what was created and stayed must not
     change.

@@ -35,7 +35,7 @@ def loads(assignment: dict[str, Assignment]) -> dict[str, int]:
 
 
 @given(subscriptions, sizes)
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=200)
 def test_each_partition_that_is_read_has_one_reader(
     topics: list[frozenset[bytes]], counts: dict[bytes, int]
 ) -> None:
@@ -49,7 +49,7 @@ def test_each_partition_that_is_read_has_one_reader(
 
 
 @given(subscriptions, subscriptions, sizes)
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=200)
 def test_uniform_is_as_even_as_subscriptions_allow(
     before: list[frozenset[bytes]], topics: list[frozenset[bytes]], counts: dict[bytes, int]
 ) -> None:
@@ -63,7 +63,7 @@ def test_uniform_is_as_even_as_subscriptions_allow(
 
 
 @given(st.integers(1, 12), st.integers(1, 12), sizes)
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=200)
 def test_uniform_moves_no_more_than_it_must(before: int, after: int, counts: dict[bytes, int]) -> None:
     everything = frozenset(TOPICS)
     first = assign_uniform(group([everything] * before), counts)

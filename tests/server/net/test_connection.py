@@ -23,7 +23,7 @@ def test_answers_every_frame_that_came_whole_with_one_send() -> None:
     assert peer.say(frame(b"thr")[5:]) == frame(b"thr")
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(
     bodies=st.lists(
         st.binary(max_size=200).filter(lambda b: b not in (b"bad", b"mute") and b[:4] != b"wait")

@@ -34,7 +34,7 @@ def outcome(check: Callable[..., object], *arguments: object) -> object:
         return str(error)
 
 
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=500)
 @given(
     st.lists(st.tuples(st.integers(0, len(BATCH) - 62), st.binary(min_size=1, max_size=11)), max_size=3),
     st.integers(0, 6),

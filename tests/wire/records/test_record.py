@@ -167,7 +167,7 @@ def test_whole_records_are_let_through_and_no_other_count_of_them(records: list[
             check_records(cut, len(records))
 
 
-@settings(max_examples=2000, deadline=None)
+@settings(max_examples=2000)
 @given(st.integers(0, 200), st.integers(0, 255), st.integers(0, 200), st.integers(0, 255), st.integers(0, 5))
 def test_the_quick_check_refuses_what_the_walk_refuses(
     first: int, one: int, second: int, two: int, count: int

@@ -77,7 +77,7 @@ def test_dumps(form: str, data: bytes) -> None:
 
 
 @given(st.binary(min_size=1, max_size=100), st.sampled_from(FORMS))
-@settings(max_examples=200, deadline=None, database=None)
+@settings(max_examples=200, database=None)
 def test_any_bytes_come_through_any_dump(data: bytes, form: str) -> None:
     assert read_hex(dump(data, form)) == data
 
@@ -115,7 +115,7 @@ def test_what_is_no_hex_is_told(text: str, reason: str) -> None:
 
 
 @given(st.text(alphabet="0123456789abcdef xg:|*.\n\t", max_size=200))
-@settings(max_examples=300, deadline=None, database=None)
+@settings(max_examples=300, database=None)
 def test_any_text_is_read_or_refused(text: str) -> None:
     try:
         data = read_hex(text)

@@ -19,7 +19,7 @@ from wire.tool.streams import Replies, exchanges, frames
 from wire.tool.table import error_lines, lines_of
 
 APIS = [message for message in MESSAGES if message.kind in ("request", "response")]
-many = settings(max_examples=150, deadline=None, database=None)
+many = settings(max_examples=150, database=None)
 
 
 def check(decoded: Decoded, data: bytes) -> None:

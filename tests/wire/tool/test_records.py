@@ -76,7 +76,7 @@ def test_batches_of_every_codec_are_unfolded(codec: Codec) -> None:
 
 
 @given(st.integers(0, 2**32 - 1), st.sampled_from(list(Codec)))
-@settings(max_examples=40, deadline=None, database=None)
+@settings(max_examples=40, database=None)
 def test_pieces_are_what_the_reader_of_records_reads_and_lie_without_gaps(seed: int, codec: Codec) -> None:
     random = Random(seed)
     records = [
@@ -141,7 +141,7 @@ def test_a_wrong_checksum_is_a_fault_at_its_place_and_stays_wrong() -> None:
 
 @codecs
 @given(seed=st.integers(0, 2**32 - 1))
-@settings(max_examples=60, deadline=None, database=None)
+@settings(max_examples=60, database=None)
 def test_any_bytes_in_records_are_shown_and_come_back(codec: Codec, seed: int) -> None:
     random = Random(seed)
     batch = bytearray(build_batch(RECORDS, codec=codec, attributes=CONTROL_BIT))
@@ -192,7 +192,7 @@ def message_set(magic: int, codec: Codec) -> bytes:
 
 
 @given(seed=st.integers(0, 2**32 - 1), magic=st.sampled_from([0, 1]), codec=st.sampled_from(list(Codec)[:4]))
-@settings(max_examples=150, deadline=None, database=None)
+@settings(max_examples=150, database=None)
 def test_any_message_set_is_shown_and_comes_back(seed: int, magic: int, codec: Codec) -> None:
     random = Random(seed)
     data = bytearray(message_set(magic, codec))
