@@ -221,10 +221,10 @@ class CompactionJob:
             if left_out is not None:
                 self._append(new, without_records(left_out), left_out)
             new.seal()
-            has_aborted = new.aborted.save()
+            new.aborted.save()
             last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
             self._files.set_modified_ms(new.handle.path, self._files.modified_ms(last))
-            self._make_durable(prefix, has_aborted)
+            self._make_durable(prefix, new.aborted.unsynced)
         except BaseException:
             new.retire()
             segment_swap.discard(self._files, prefix)

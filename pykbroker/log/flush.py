@@ -20,6 +20,7 @@ from typing import Any
 from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.epochs import EPOCH_FILE
 from pykbroker.log.file_pool import FilePool, Handle
+from pykbroker.log.index import AbortedIndex
 from pykbroker.log.producers import SNAPSHOT_SUFFIX
 from pykbroker.log.recovery import RecoveredLog, first_unflushed
 from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offset_name
@@ -32,7 +33,18 @@ CLOSED_AT_ONCE = 512  # logs: 3,000 that were just written take a fifth to a hal
 class FlushJob:
     """What a flush has to make durable. `run` may be called from another thread, between begin_flush and end_flush."""
 
-    __slots__ = ("_files", "cuts", "directory", "done", "error", "handles", "snapshots", "temporary", "upto")
+    __slots__ = (
+        "_files",
+        "aborted",
+        "cuts",
+        "directory",
+        "done",
+        "error",
+        "handles",
+        "snapshots",
+        "temporary",
+        "upto",
+    )
 
     def __init__(self, files: Files, directory: str | None, upto: int, cuts: int) -> None:
         self._files = files
@@ -42,6 +54,7 @@ class FlushJob:
         self.upto = upto  # the log's end offset when the job was made
         self.cuts = cuts  # the log's when the job was made
         self.snapshots: list[int] = []
+        self.aborted: list[AbortedIndex] = []  # whose files it covers
         self.done = False
         self.error: OSError | None = None
 
@@ -49,9 +62,11 @@ class FlushJob:
         self.handles.append((handle, handle.pin()))
 
     def pin_path(self, pool: FilePool, path: str) -> None:
+        """Of a file beside the batches. One that is not there has nothing to lose: a log can do without any of them."""
         handle = Handle(pool, path)
         self.temporary.append(handle)
-        self.pin(handle)
+        with suppress(FileNotFoundError):
+            self.pin(handle)
 
     def release(self) -> None:
         for handle, _ in self.handles:
@@ -145,13 +160,17 @@ class FlushedLog:
             raise
         self._directory_changed = self.epochs.unsynced = False
         del self._unsynced_snapshots[: len(job.snapshots)]
+        for each in job.aborted:
+            each.unsynced = False
         return job
 
     def _collect(self, job: FlushJob, segments: list[Segment]) -> None:
         """All files of theirs, and the snapshots. The active segment's indexes are not: recovery makes them anew."""
         for segment in segments:
             job.pin(segment.handle)
-            if segment.aborted.save():
+            segment.aborted.save()
+            if segment.aborted.unsynced:
+                job.aborted.append(segment.aborted)
                 job.directory = self.path
                 job.pin_path(self.pool, segment.aborted.path)
             if segment.sealed and not segment.suffix:  # else a compaction has made them durable
@@ -163,8 +182,7 @@ class FlushedLog:
         if self.epochs.unsynced:
             job.pin_path(self.pool, f"{self.path}/{EPOCH_FILE}")
         if job.upto and not self._is_id_durable:
-            with suppress(FileNotFoundError):  # its topic has no id
-                job.pin_path(self.pool, f"{self.path}/{PARTITION_METADATA}")
+            job.pin_path(self.pool, f"{self.path}/{PARTITION_METADATA}")
             self._is_id_durable = True
 
     def end_flush(self, job: FlushJob) -> None:
@@ -178,6 +196,8 @@ class FlushedLog:
         else:
             self._directory_changed = self.epochs.unsynced = True
             self._is_id_durable = False
+            for each in job.aborted:
+                each.unsynced = True
             self._unsynced_snapshots[:0] = [offset for offset in job.snapshots if offset in self._snapshots]
             # A directory that could not even be opened has lost nothing.
             if job.error is not None and job.error.errno not in OUT_OF_DESCRIPTORS:

@@ -177,7 +177,7 @@ class AbortedIndex:
     Until a flush the file may lack the last ones: recovery finds them again in the batches behind the recovery point.
     """
 
-    __slots__ = ("_added", "_entries", "_files", "_saved", "path")
+    __slots__ = ("_added", "_entries", "_files", "_saved", "path", "unsynced")
 
     def __init__(self, files: Files, path: str) -> None:
         self._files = files
@@ -185,6 +185,7 @@ class AbortedIndex:
         self._entries: list[AbortedTransaction] | None = None
         self._added: list[AbortedTransaction] = []  # since the last look
         self._saved = True  # the file holds these entries; none: there is no file
+        self.unsynced = False  # there is a file, and it is not durable
 
     def _listed(self) -> list[AbortedTransaction]:
         if self._entries is None:
@@ -221,18 +222,17 @@ class AbortedIndex:
         if self._saved:
             self._entries = None
 
-    def save(self) -> bool:
-        """Brings the file up to date; whether there is one that has to be made durable. Raises: OSError."""
+    def save(self) -> None:
+        """Brings the file up to date. Raises: OSError."""
         if self._saved:
-            return False
+            return
         entries = self._listed()
         if entries:
             data = b"".join(ABORTED_ENTRY.pack(0, *entry) for entry in entries)
             self._files.atomic_write(self.path, data, durable=False)
         else:
             self._files.unlink(self.path)
-        self._saved = True
-        return bool(entries)
+        self._saved, self.unsynced = True, bool(entries)
 
 
 def decode_aborted(data: Buffer) -> list[AbortedTransaction]:

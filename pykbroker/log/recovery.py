@@ -337,7 +337,8 @@ class Loader:
         if first == len(segments) - 1 and loaded.recovery_point == loaded.log_end_offset:
             epochs = loaded.epochs
             is_same = segments[first].adopt_indexes() and not (epochs.unsaved or epochs.unsynced)
-            loaded.changed = not is_same or loaded.truncated_bytes > 0
+            # The process that died may have replaced the file of aborted transactions, and not synced it.
+            loaded.changed = not is_same or loaded.truncated_bytes > 0 or any(segments[first].aborted)
 
     def _follows(self, segment: Segment, loaded: RecoveredLog) -> bool:
         """Whether a segment goes on where the one before it ends.

@@ -130,16 +130,19 @@ class Segment:
         self.roll_timestamp: int | None = None
 
     def create(self) -> None:
-        """Makes the file, empty; what a failed attempt left is cut off."""
+        """Makes the file, empty. Raises: OSError, and there is none.
+
+        Once it is there, the segment counts, whatever fails: the disk may refuse to remove it, and at the next start an
+        empty segment that was left behind would hide what the one before it has got since.
+        """
+        file = self.handle.open(create=True)
         try:
-            file = self.handle.open(create=True)
             file.truncate(0)
             if self.limits.preallocate_bytes:
                 # The file's length only; blocks come with what is written, as in Kafka.
                 file.truncate(self.limits.preallocate_bytes)
         except OSError:
-            self.delete()  # an empty segment left behind would hide what an earlier one gets from now on
-            raise
+            self._torn = True
 
     # appending
 
@@ -355,7 +358,7 @@ class Segment:
         """Reads both files; where one is missing or makes no sense, both are made again from the batches' headers."""
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
-        if index is None or times is None or (index.positions and index.positions[-1] >= self.size):
+        if index is None or times is None or not self._may_be_own(index, times):
             self.rebuild_indexes()
             return
         self._index, self._times = index, times
@@ -364,6 +367,12 @@ class Segment:
         if times.timestamps and times.timestamps[-1] > self.max_timestamp:
             self.max_timestamp = times.timestamps[-1]
             self.max_timestamp_offset = self.base_offset + times.offsets[-1]
+
+    def _may_be_own(self, index: OffsetIndex, times: TimeIndex) -> bool:
+        """Nobody syncs the indexes that were made anew of a flushed segment, so a power cut may leave them empty."""
+        if index.positions and index.positions[-1] >= self.size:
+            return False
+        return bool(times.timestamps) or self.first_timestamp() < 0
 
     def _note_loaded(self) -> None:
         size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._times or ()) * TIME_ENTRY_SIZE
@@ -378,8 +387,14 @@ class Segment:
     def rebuild_indexes(self) -> None:
         """Makes both indexes from the headers of all batches."""
         self.reset_indexes()
-        for place in self.walk(0):
-            self.note_batch(place.position, place.size, place.last_offset, place.max_timestamp)
+        try:
+            for place in self.walk(0):
+                self.note_batch(place.position, place.size, place.last_offset, place.max_timestamp)
+        except OSError:
+            # By the timestamps of a first part, retention would take the segment too early.
+            self._index = self._times = None
+            self.max_timestamp = -1
+            raise
         if self.sealed:
             with suppress(OSError):  # to read a log takes no room on its disk; a flush writes them
                 self.save_indexes()

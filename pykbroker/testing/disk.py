@@ -143,6 +143,8 @@ class MemoryDisk:
     which written files are stamped. boot_id: what the machine calls its present start; empty if it does not say.
     copies: how often all of it was copied, after which its directories are other ones. file_numbers: for new files.
     Brokers write them down, so a world whose histories are to repeat counts for itself, from a lower number.
+    before: hears of a call before it is done, and may raise in its place. It is told the kind: "open" for all that takes a
+    descriptor, "read", "write", or "name" for what changes a directory.
     """
 
     file_numbers = count(10**11)
@@ -152,6 +154,7 @@ class MemoryDisk:
         self.now_ms = now_ms
         self.truncate_fails = self.fsync_fails = False
         self.renames_left: int | None = None
+        self.before: Callable[[str], None] = lambda kind: None
         self.fsyncs = 0
         self.boot_id = ""
         self.copies = 0
@@ -241,6 +244,7 @@ class MemoryDisk:
     # the interface
 
     def _change(self, change: Callable[..., None], *arguments: object) -> None:
+        self.before("name")
         change(self._names, *arguments)
         self._changes.append((change, arguments))
 
@@ -253,6 +257,7 @@ class MemoryDisk:
         return inode
 
     def open(self, path: str, *, create: bool = False, write: bool = True) -> MemoryFile:
+        self.before("open")
         parent, name = split(path)
         if create and name not in self._names.entries.get(parent, {name: None}):
             if self.room(1) < 1:
@@ -261,11 +266,13 @@ class MemoryDisk:
         return MemoryFile(self, self.inode(path))
 
     def read(self, path: str) -> bytes:
+        self.before("open")
         if path == BOOT_ID and self.boot_id:
             return f"{self.boot_id}\n".encode()
         return bytes(self.inode(path).data)
 
     def listdir(self, path: str) -> list[tuple[str, bool]]:
+        self.before("open")
         entries = self._names.entries.get(path.rstrip("/") or "/")
         if entries is None:
             raise failure(errno.ENOTDIR if self.exists(path) else errno.ENOENT, path)
@@ -331,6 +338,7 @@ class MemoryDisk:
             self._change(Names.unlink, path)
 
     def sync_directory(self, path: str) -> None:
+        self.before("open directory")
         if path.rstrip("/") not in self._names.entries and path != "/":
             raise failure(errno.ENOENT, path)
         self.fsyncs += 1
@@ -368,9 +376,11 @@ class MemoryFile:
         return self._open
 
     def pread(self, length: int, position: int) -> bytes:
+        self._disk.before("read")
         return bytes(self._inode.data[position : position + length])
 
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
+        self._disk.before("write")
         inode, data = self._inode, b"".join(buffers)
         assert len(data) == size, "the size that was given is that of the buffers"
         longer = max(position + size - len(inode.data), 0)
@@ -381,6 +391,7 @@ class MemoryFile:
             raise failure(errno.ENOSPC)
 
     def truncate(self, size: int) -> None:
+        self._disk.before("write")
         inode = self._inode
         if self._disk.truncate_fails:
             raise failure(errno.EIO)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from pykbroker.log.compaction_pass import CompactionJob, look_at
 from pykbroker.log.log import Log
-from wire.records.batch import iterate_batches, verify_crc
+from wire.records.batch import BatchHeader, iterate_batches, verify_crc
 from wire.records.record import Record, read_records
 
 
@@ -35,9 +35,8 @@ def compact(
     return job
 
 
-def records_of(log: Log) -> list[Record]:
-    """All records, as a reader gets them who asks again behind the last batch."""
-    found: list[Record] = []
+def batches_of(log: Log) -> Iterator[tuple[BatchHeader, list[Record]]]:
+    """All, as a reader gets them who asks again behind the last one."""
     offset = log.log_start_offset
     while offset < log.log_end_offset:
         data = log.read(offset, 500, 1 << 62)
@@ -45,9 +44,15 @@ def records_of(log: Log) -> list[Record]:
         for position, header in iterate_batches(data):
             verify_crc(data, header, position)
             assert header.next_offset > offset
-            found += [record for record in read_records(data, header, position) if record.offset >= offset]
+            yield (
+                header,
+                [record for record in read_records(data, header, position) if record.offset >= offset],
+            )
             offset = header.next_offset
-    return found
+
+
+def records_of(log: Log) -> list[Record]:
+    return [record for _, records in batches_of(log) for record in records]
 
 
 def pairs(log: Log) -> list[tuple[int, bytes | None, bytes | None]]:
