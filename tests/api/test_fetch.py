@@ -296,3 +296,16 @@ async def test_many_partitions_are_read_in_turns(broker: DataPath) -> None:
         nursery.cancel_scope.cancel()
     assert rounds > 0
     assert [bool(each.records) for each in found] == [True] * (count - 10) + [False] * 10
+
+
+def test_an_answer_that_is_cut_for_want_of_open_files_does_not_wait_for_more(
+    broker: DataPath, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.have(topic("t"), topic("u"))
+    append(broker, b"v")
+    append(broker, b"v", name="u")
+    monkeypatch.setattr("pykbroker.api.fetch_reading.MOST_IN_MEMORY", SIZE + 1)
+    broker.log_dirs.pool.limit = 0
+    response = fetch(broker, wanted("t"), wanted("u"), min_bytes=2 * SIZE, max_wait_ms=60_000)
+    assert not isinstance(response, Coroutine)
+    assert [values(each.records) for each in rows(response)] == [[b"v"], []]

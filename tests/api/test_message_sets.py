@@ -423,3 +423,13 @@ def test_batches_are_converted_beside_the_loop(broker: DataPath, monkeypatch: py
     broker.have(topic("t"))
     append(broker, build_batch([Record(0, NOW_MS, None, b"v")]))
     assert (offsets(fetch(broker)), on_loop) == ([0], [False])
+
+
+def test_a_batch_that_is_too_large_to_convert_is_not_even_read(
+    broker: DataPath, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.have(topic("t"))
+    append(broker, batch(bytes(2000)))
+    monkeypatch.setattr("pykbroker.api.message_sets.DEFAULT_LIMIT", 2000)
+    monkeypatch.setattr("pykbroker.api.message_sets.convert_down", None)
+    assert fetch(broker, 0, 3).error_code == ErrorCode.MESSAGE_TOO_LARGE

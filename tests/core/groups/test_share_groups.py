@@ -13,6 +13,7 @@ from pykbroker.core.groups.share.commands import ForgetShareOffsets, MoveShareGr
 from tests.core.groups.consumers import cluster, topic_id
 from tests.core.groups.driver import GROUP, PARKED
 from tests.core.groups.sharers import Sharer, Sharers
+from tests.work import at_most_lines
 from wire.errors import ErrorCode
 
 T, U = topic_id("t"), topic_id("u")
@@ -222,3 +223,11 @@ def test_members_that_read_different_topics() -> None:
     found = assign(wants, {T: frozenset({0, 1}), U: frozenset({0})}, {})
     assert found["b"][U] == {0}
     assert found["a"][T] | found["b"][T] == {0, 1}
+
+
+def test_what_a_member_holds_is_not_walked_through_for_each_of_its_topics() -> None:
+    topics = frozenset(topic_id(f"t{number}") for number in range(300))
+    wants, sizes = {"a": topics, "b": topics - {topic_id("t0")}}, dict.fromkeys(topics, frozenset({0}))
+    held = assign(wants, sizes, {})
+    with at_most_lines(200 * len(topics)):
+        assert assign(wants, sizes, held) == held

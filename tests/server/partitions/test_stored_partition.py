@@ -8,7 +8,9 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.log.file_pool import FilePool
 from pykbroker.server.partitions.fetch_waiters import Awakening, FetchWaiter
+from pykbroker.testing.threads import InlineThreads
 from tests.server.data_path import DataPath, append, code, topic, values
 from wire.errors import ErrorCode
 
@@ -154,3 +156,25 @@ async def test_waiting_for_a_flush_alone_does_not_wait_for_replicas(broker: Data
     append(partition, acks=1)
     await partition.wait_flushed(1)
     assert (partition.log.recovery_point, partition.high_watermark) == (1, 0)
+
+
+async def test_flushes_under_way_keep_within_their_share_of_open_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
+) -> None:
+    monkeypatch.setattr(FilePool, "of_process", lambda files, _: FilePool(files, limit=24))
+    pinned = []
+
+    def takes_s() -> float:
+        pinned.append(pool.pinned)
+        return 1.0
+
+    broker = DataPath(tmp_path, threads=InlineThreads(takes_s))
+    pool, count = broker.log_dirs.pool, broker.log_dirs.pool.limit
+    broker.have(topic("t", count))
+    async with trio.open_nursery() as nursery:
+        for index in range(count):
+            append(broker.partition("t", index))
+            nursery.start_soon(broker.partition("t", index).flush)
+    broker.log_dirs.abandon()
+    assert len(pinned) == count
+    assert 0 < max(pinned) <= pool.limit // 2
