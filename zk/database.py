@@ -15,7 +15,7 @@ everything before.
 
 If a sync fails, nobody knows any more what the disk has (Linux may drop the pages and report the next sync as
 good). Then the database closes: writes that wait fail with ConnectionLoss, later ones with SessionExpired, and
-the observers are told.
+the observers are told. A sync that only finds no file descriptor for a directory is tried again.
 
 Sessions in this process come from `connect` (zk/embedded.py), those over the network from zk/server.py; all see
 one tree. Opening first ends, as transactions of the log, the sessions that former processes held in themselves:
@@ -29,6 +29,7 @@ log grows until `close`.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -57,6 +58,7 @@ SNAPSHOT_EVERY = 1_000
 SNAPSHOT_SHARE = 4  # nor before a quarter of the znodes' number: snapshots stay cheap beside the writes
 # Between two: thousands of partitions that are created at once cost one or two snapshots, not ten.
 SNAPSHOT_PAUSE_S = 1.0
+SYNC_AGAIN_S = 0.1  # after there was no file descriptor
 SNAPSHOT_ON_CLOSE = 500  # a clean stop takes one so that the next start replays next to nothing
 # What the log says of our sessions, for a ZooKeeper that reads it; here they do not expire.
 SESSION_TIMEOUT_MS = 18_000
@@ -315,6 +317,8 @@ class Database:
         job = self.begin_sync()
         if job is not None:
             await self.do_blocking(job.run, partial(self.end_sync, job))
+            if self.durable_zxid < job.zxid and self.failure is None:
+                await trio.sleep(SYNC_AGAIN_S)
 
     async def do_blocking(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
         """As StartBlocking, for a task of its own. It is not cancelled in between."""
@@ -373,6 +377,9 @@ class Database:
             self._syncs += 1
             for observer in tuple(self._observers):
                 observer.synced()
+        elif error.errno in (errno.EMFILE, errno.ENFILE) and not self._released:
+            self.storage.put_off(job)
+            self._work.set()  # `run` tries again, for those who do not wait in a task
         else:
             self.failure = error
             self._end()

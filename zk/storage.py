@@ -76,12 +76,13 @@ class SyncJob:
     def __init__(self, storage: Storage, directories: list[str]) -> None:
         self.zxid = storage.last_zxid
         self._storage = storage
-        self._directories = directories
+        self.directories = directories
 
     def run(self) -> None:
         """Blocks, and may be called in any thread while more is written.
 
-        Raises: OSError; then nobody knows what is durable, and the store must not be written any more.
+        Raises: OSError; then nobody knows what is durable, and the store must not be written any more. Only where no
+        descriptor was left for a directory, nothing is lost (`put_off`).
         """
         storage = self._storage
         zxid = storage.last_zxid  # first: what comes later may stand in a file that is not looked at here
@@ -89,7 +90,7 @@ class SyncJob:
         for file in (*(file for _, file in retired), log):
             if file is not None:
                 file.fsync()
-        for directory in (*self._directories, *storage._dirty_directories):
+        for directory in (*self.directories, *storage._dirty_directories):
             storage._files.sync_directory(directory)
         self.zxid = zxid
 
@@ -344,6 +345,11 @@ class Storage:
         directories, self._dirty_directories = self._dirty_directories, []
         self._dirty = False
         return SyncJob(self, directories)
+
+    def put_off(self, job: SyncJob) -> None:
+        """The next job covers what this one was to."""
+        self._dirty_directories += [each for each in job.directories if each not in self._dirty_directories]
+        self._dirty = True
 
     def synced(self, job: SyncJob) -> None:
         """`job` has run without an error."""

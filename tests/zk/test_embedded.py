@@ -6,6 +6,7 @@ import errno
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -153,6 +154,14 @@ async def test_a_failed_sync_closes_the_store_because_nobody_knows_what_is_durab
         await store.get("/")
     await store.close()
     assert not disk.locks
+
+
+async def test_a_store_that_closes_does_not_wait_for_a_descriptor() -> None:
+    disk = MemoryDisk()
+    store = open_on(disk)
+    disk.before = Mock(side_effect=OSError(errno.ENFILE, "too many"))
+    await store.close()
+    assert isinstance(store.database.failure, OSError)
 
 
 async def test_a_cancelled_writer_leaves_the_others_their_sync() -> None:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import errno
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
-from pykbroker.testing.disk import MemoryDisk
+from pykbroker.testing.disk import MemoryDisk, failure
 from tests.zk.network import open_house
 from tests.zk.raw_client import Raw, create, raw
 from zk import proto, schemas
 from zk.data import OPEN_ACL_UNSAFE, EventType
+from zk.database import Database
 from zk.errors import NoNode, Unimplemented
 from zk.operations import Create, Multi
 from zk.proto import Flags, Op
@@ -199,3 +202,18 @@ async def test_a_session_with_more_ephemerals_than_a_transaction_can_name_ends_a
         assert len(house.database.tree.nodes) == 4
     async with open_house(disk) as house:
         assert len(house.database.tree.nodes) == 4
+
+
+async def test_a_sync_that_finds_no_descriptor_is_tried_again(autojump_clock: trio.testing.MockClock) -> None:
+    disk = MemoryDisk()
+
+    def refuse(kind: str) -> None:
+        if kind == "open directory" and trio.current_time() < 1:
+            raise failure(errno.ENFILE)
+
+    disk.before = refuse
+    async with open_house(disk) as house:
+        await house.client().create("/a")
+        assert 1 <= trio.current_time() < 2
+        left = Database.open("/zk", now_ms=lambda: 0, files=disk.after_crash())
+        assert "/a" in left.tree.nodes
