@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 NAMED_AFTER_S = 5.0  # a new log by the checkpoints
+PURGE_AGAIN_S = 60.0  # after which deleted logs are tried again that the disk has not let go
 FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # pauses before a log that could not be opened is tried again
 
 
@@ -138,6 +139,9 @@ class Upkeep:
                 await self._threads.run(self._log_dirs.purge, lambda: self._threads.pause(0))
             except OSError as error:
                 logger.error("deleted logs cannot be taken off the disk: %s", error)
+                with trio.move_on_after(PURGE_AGAIN_S):
+                    await self._replicas.logs.has_deleted.wait()
+                self._replicas.logs.has_deleted.set()
 
     async def _renew_settings(self) -> None:
         while True:

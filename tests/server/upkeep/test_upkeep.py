@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -12,6 +14,7 @@ import trio.testing
 
 from pykbroker.machine.threads import WorkerThreads
 from pykbroker.server.partitions.record_deletion import delete_records
+from pykbroker.testing.disk import failure
 from pykbroker.testing.threads import InlineThreads
 from tests.server.data_path import DataPath, append, topic
 
@@ -112,6 +115,23 @@ def test_deleted_logs_leave_the_disk(broker: DataPath, tmp_path: Path) -> None:
 
     trio.run(run, clock=autojump())
     assert not [path for path in (tmp_path / "log0").iterdir() if path.is_dir()]
+
+
+def test_deleted_logs_that_the_disk_does_not_let_go_are_tried_again(
+    broker: DataPath, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Upkeep(broker, 100).run)
+            broker.have(topic("t"))
+            with monkeypatch.context() as patch:
+                patch.setattr(broker.files, "rmdir", Mock(side_effect=failure(errno.EIO)))
+                broker.drop("t")
+                await trio.sleep(1)
+            assert [*(tmp_path / "log0").glob("*-delete")]
+
+    trio.run(run, clock=autojump())
+    assert not [*(tmp_path / "log0").glob("*-delete")]
 
 
 async def test_a_stop_does_not_wait_for_thousands_of_deleted_logs(tmp_path: Path) -> None:
