@@ -223,6 +223,8 @@ def failed(error: ApiError | ZkError) -> StartError:
         return StartInterrupted(f"the broker could not become the controller ({error})")
     if error.code in CHANGED:
         return StartInterrupted(f"the znodes changed while the broker started ({error})")
+    if error.code == ZkError.code:
+        return StartInterrupted(f"ZooKeeper cannot write now, as when its disk is full ({error})")
     fix = "a broker needs all rights there"
     if error.code == LoginRequired.code:
         fix = "a broker does not log in there: give it neither `enforce.auth.enabled` nor `sessionRequireClientSASLAuth`"

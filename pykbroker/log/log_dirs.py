@@ -146,13 +146,14 @@ class LogDirs(BrokerLogs):
         """
         for directory in self.dirs:
             check_owner(directory.path, directory.properties, broker_id, cluster_id)
-            self._check_entries(directory)
+            with start_errors(directory.path):
+                self._check_entries(directory)
         for directory in self.dirs:
             if directory.properties is None:
                 data = format_meta_properties(broker_id, cluster_id)
                 with start_errors(directory.path):
                     self.files.atomic_write(f"{directory.path}/{META_PROPERTIES}", data)
-                directory.properties = read_meta_properties(self.files, directory.path)
+                    directory.properties = read_meta_properties(self.files, directory.path)
 
     def _check_entries(self, directory: LogDir) -> None:
         """Foreign directories tell that a new path was given by mistake; in one of ours they are only in the way."""
