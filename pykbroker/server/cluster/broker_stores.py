@@ -124,7 +124,16 @@ def open_store(
     from pykbroker.server.cluster.ensemble_store import EnsembleStore
 
     note = f"{directory}.session"
-    around = broker_id, config, servers, world.clock, world.network.connect, world.files, note
+    around = (
+        broker_id,
+        config,
+        servers,
+        world.clock,
+        world.network.connect,
+        world.files,
+        note,
+        noted.number > 0,
+    )
     if seat is None or port is None:
         return EnsembleStore(*around)
     from pykbroker.server.cluster.voting import Voting, VotingStore, set_aside_former

@@ -75,11 +75,16 @@ class EnsembleStore(BrokerStore):
         connect: Connect,
         files: Files,
         note: str,
+        has_run: bool,
     ) -> None:
-        """note: path of the file that names the session. Raises: ConfigError."""
+        """note: path of the file that names the session; a power cut may take it. has_run: this broker, as its logs tell.
+
+        Raises: ConfigError.
+        """
         self._broker_id = broker_id
         self._files, self._note = files, note
         self._former = read_note(files, note)
+        self._has_run = has_run or self._former is not None
         self.servers = servers
         timeout_ms = config.integer("zookeeper.session.timeout.ms")
         wait_ms = config.value("zookeeper.connection.timeout.ms")
@@ -227,7 +232,7 @@ class EnsembleStore(BrokerStore):
         # The former session was granted as long as this one, and servers look at sessions in ticks of up to half of that.
         # Its time begins anew with a try to end it that has failed, and with a server that starts again.
         # Where this broker has had a run before, the last word of that may come as late, and keep its session alive.
-        sessions = 1.5 if self._former is None else 3
+        sessions = 3 if self._has_run else 1.5
         longest_s, tried_at = sessions * self._client.timeout_ms / 1000 + 1, trio.current_time()
         while trio.current_time() < (deadline := max(tried_at, self._connected_at) + longest_s):
             with trio.move_on_at(deadline):

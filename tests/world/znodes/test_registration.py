@@ -12,6 +12,7 @@ from tests.world.cluster import KEEPS_ALL, ZNODES, Cluster
 from tests.world.in_memory import on_cluster
 from zk.client import ClientStore
 from zk.data import KeeperState
+from zk.expiry import monotonic_ms
 
 
 @on_cluster()
@@ -59,6 +60,20 @@ async def test_a_broker_registers_as_soon_as_its_former_session_ends(
     begun = trio.current_time()
     await cluster.until(lambda: cluster.brokers[0].registration.current is not None)
     assert trio.current_time() - begun < 20
+
+
+@on_cluster()
+async def test_a_start_outwaits_a_former_session_whose_note_a_power_cut_has_taken(cluster: Cluster) -> None:
+    """The last word of that session was long under way, and the server counts its time from there."""
+    await cluster.brokers[0].znodes_check.note()
+    former = cluster.brokers[0].store.session_id
+    cluster.kill(0)
+    cluster.host(0).disk.unlink(f"{cluster.paths.store_dir}.session")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.start, 0)
+        await trio.sleep(5)
+        assert cluster.znodes.sessions.touch(former, monotonic_ms())
+    assert cluster.brokers[0].registration.current is not None
 
 
 @on_cluster()
