@@ -29,7 +29,6 @@ log grows until `close`.
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -42,7 +41,7 @@ from zk.data import WatchEvent
 from zk.decisions import decide
 from zk.errors import BadArguments, ConnectionLoss, CorruptStore, SessionExpired, StorageError
 from zk.expiry import Expiry, monotonic_ms
-from zk.files import FileLock, Files
+from zk.files import OUT_OF_DESCRIPTORS, FileLock, Files
 from zk.operations import CloseSession, CreateSession, Operation
 from zk.sessions import EMBEDDED_SERVER_ID, SessionTable, is_embedded
 from zk.snapshot import Snapshot
@@ -377,7 +376,7 @@ class Database:
             self._syncs += 1
             for observer in tuple(self._observers):
                 observer.synced()
-        elif error.errno in (errno.EMFILE, errno.ENFILE) and not self._released:
+        elif error.errno in OUT_OF_DESCRIPTORS and not self._released:
             self.storage.put_off(job)
             self._work.set()  # `run` tries again, for those who do not wait in a task
         else:

@@ -34,7 +34,7 @@ from zk import snapshot as snapshots
 from zk import txnlog
 from zk.disk_reserve import OUT_OF_SPACE, Reserve
 from zk.errors import CorruptStore, DirectoryInUse, ForeignDirectory
-from zk.files import File, FileLock, Files
+from zk.files import OUT_OF_DESCRIPTORS, File, FileLock, Files
 from zk.jute import JuteError
 from zk.snapshot import Snapshot
 from zk.transactions import Txn, changes_of, decode, encode
@@ -136,7 +136,7 @@ class Storage:
         lock: what `hand_over` returned.
         Raises: DirectoryInUse, ForeignDirectory, CorruptStore, OSError.
         """
-        made = _make_directory(files, directory)
+        made = [] if lock else _make_directory(files, directory)
         lock = lock or files.lock(f"{directory}/{LOCK_NAME}")
         if lock is None:
             raise DirectoryInUse(
@@ -155,11 +155,14 @@ class Storage:
     def _recover(self, restore: Callable[[Snapshot], None], apply: Callable[[Txn], object]) -> Recovery:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
-        snapshot, bad = self._load_snapshot(numbered(names, "snapshot."))
+        found = numbered(names, "snapshot.")
+        snapshot, bad = self._load_snapshot(found)
         if snapshot is not None:
             restore(snapshot)
             self.last_zxid = snapshot.zxid
         replayed, cut_bytes = self._replay(numbered(names, "log."), apply)
+        if bad and self.last_zxid < found[-1][0]:  # a leader's snapshot has no log before it
+            self.leave_ensemble()
         return Recovery(snapshot.zxid if snapshot else 0, replayed, cut_bytes, tuple(bad))
 
     def _load_snapshot(self, found: list[tuple[int, str]]) -> tuple[Snapshot | None, list[str]]:
@@ -168,6 +171,8 @@ class Storage:
             try:
                 return snapshots.decode(zxid, self._files.read(f"{self._data}/{name}")), bad
             except (JuteError, OSError) as error:
+                if isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS:
+                    raise  # nothing is wrong with the file
                 bad.append(f"{name}: {error}")
                 logger.warning("%s/%s cannot be read, an older one is taken: %s", self._data, name, error)
         return None, bad
@@ -443,6 +448,7 @@ class Storage:
             if file is not None:
                 file.close()
         self._retired, self._log = [], None
+        self.since_snapshot = 0  # a close must not write one any more
         if self._reserve is not None:
             self._reserve.close()
         return self._lock

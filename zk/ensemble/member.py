@@ -131,7 +131,17 @@ class Member:
                 await self._spend_term()
                 if trio.current_time() - began < PAUSE_S:
                     await trio.sleep(PAUSE_S)
+                await self._reopen()
             nursery.cancel_scope.cancel()
+
+    async def _reopen(self) -> None:
+        """Nobody votes with a history that the disk may not have any more."""
+        while self.replica.is_closed:
+            try:
+                await self.replica.database.run_blocking(self.replica.reopen)
+            except OSError as error:
+                logger.warning("the znodes cannot be opened now: %s", error)
+                await trio.sleep(TOLD_AFTER_S)
 
     @property
     def leads(self) -> bool:

@@ -9,6 +9,7 @@ the log says, also of what is not yet committed; what clients may hear of waits 
 So a new leader's history is its tree, and giving up what nobody was told of means to cut the log and to open it again.
 
 The functions here block, and are to run in a thread. While one that opens the database anew runs, nothing else may use it.
+Where such a one fails, the files may differ from the tree in memory, and `is_closed` says so until `reopen` has gone well.
 """
 
 from __future__ import annotations
@@ -63,6 +64,8 @@ class Replica:
         self._raw: list[bytes] = []  # of zxids[1:]
         self._raw_bytes = 0
         self.database = self._open(None)
+        self.is_closed = False
+        self._lock: FileLock | None = None  # of the directory, while it is closed
         self.accepted_epoch = self.current_epoch = self.database.tree.zxid >> 32
         with suppress(FileNotFoundError):
             self.current_epoch = self._read(CURRENT)
@@ -163,7 +166,7 @@ class Replica:
                 f"a snapshot has more than 0x{zxid:x}, and only another one can take its place"
             )
         data, files = self._data, self._files
-        lock = self.database.storage.hand_over()
+        self._close()
         names = [name for name, _ in files.listdir(data)]
         for found, name in reversed(numbered(names, "snapshot.")):
             if found > zxid:
@@ -174,8 +177,16 @@ class Replica:
                 continue
             self._cut(f"{data}/{name}", zxid)
             break
-        files.sync_directory(data)
-        self.database = self._open(lock)
+        self.reopen()
+
+    def _close(self) -> None:
+        self._lock, self.is_closed = self.database.storage.hand_over(), True
+
+    def reopen(self) -> None:
+        """Reads the files as a start does, once their names are durable. Raises: as `Database.open`."""
+        self._files.sync_directory(self._data)
+        lock, self._lock = self._lock, None  # an opening that fails gives it back
+        self.database, self.is_closed = self._open(lock), False
 
     def _cut(self, path: str, zxid: int) -> None:
         records, end = txnlog.scan(path, self._files.read(path))
@@ -193,7 +204,7 @@ class Replica:
         body = snapshots.HEADER + inside
         snapshots.decode(zxid, raw := body + LONG.pack(adler32(body)) + _END)
         name, temporary = f"snapshot.{zxid:x}", f"{data}/.snapshot"
-        lock = self.database.storage.hand_over()
+        self._close()
         file = files.open(temporary, create=True)
         try:
             file.truncate(0)
@@ -207,8 +218,7 @@ class Replica:
         for _, other in [*reversed(numbered(names, "log.")), *reversed(numbered(names, "snapshot."))]:
             if other != name:
                 files.unlink(f"{data}/{other}")
-        files.sync_directory(data)
-        self.database = self._open(lock)
+        self.reopen()
 
 
 _END = pack_string("/")
