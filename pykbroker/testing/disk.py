@@ -143,8 +143,8 @@ class MemoryDisk:
     which written files are stamped. boot_id: what the machine calls its present start; empty if it does not say.
     copies: how often all of it was copied, after which its directories are other ones. file_numbers: for new files.
     Brokers write them down, so a world whose histories are to repeat counts for itself, from a lower number.
-    before: hears of a call before it is done, and may raise in its place. It is told the kind: "open" for all that takes a
-    descriptor, "read", "write", or "name" for what changes a directory.
+    before: hears of a call before it is done, and may raise in its place. It is told the kind: "open", "read", "write",
+    "name" for what changes a directory, or "open directory" for its sync.
     """
 
     file_numbers = count(10**11)
@@ -230,7 +230,7 @@ class MemoryDisk:
 
     def _empty(self) -> MemoryDisk:
         found = type(self)(self.capacity, self.now_ms)
-        found.copies, found.file_numbers = self.copies, self.file_numbers
+        found.copies, found.file_numbers, found.before = self.copies, self.file_numbers, self.before
         return found
 
     def _with(self, names: Names, keep: Callable[[Inode], Inode]) -> MemoryDisk:

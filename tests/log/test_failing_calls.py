@@ -3,8 +3,6 @@
 Two logs take the same steps, one of them on a disk that fails in the middle of some: at one call, or from that call to the
 step's end. An append that fails is given up, and the twin never hears of it. Any other step is taken again, as the broker
 does. Then readers must find the same in both, and also in what a power cut leaves after a flush.
-
-    FAILING_CALLS_SEEDS=100000 pytest tests/log/test_failing_calls.py --timeout 0
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
-SEEDS = int(os.environ.get("FAILING_CALLS_SEEDS", "150"))
+SEEDS = int(os.environ.get("FAILING_HISTORIES", "150"))
 STEPS = 50
 NOW_MS = 1_000
 EVERYTHING = 1 << 62

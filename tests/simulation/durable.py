@@ -54,9 +54,10 @@ def check_flushed(partition: Partition) -> None:
     disk = log.pool.files
     assert isinstance(disk, MemoryDisk)
     for segment in [each for each in log.segments[-2:] if each.size]:
-        with suppress(OSError):  # it is being deleted
-            if not disk.is_synced(segment.handle.path):
-                raise Surprise(
-                    f"{partition.topic}-{partition.index}: all up to {log.recovery_point} counts as flushed, and"
-                    f" {segment.handle.path} is not synced"
-                )
+        flushed = f"{partition.topic}-{partition.index}: all up to {log.recovery_point} counts as flushed"
+        with suppress(OSError):  # it is being deleted, or nothing was aborted
+            # While a compacted one waits for its name, a power cut leaves those whose place it takes.
+            if not segment.suffix and not disk.is_synced(segment.handle.path):
+                raise Surprise(f"{flushed}, and {segment.handle.path} is not synced")
+            if disk.inode(segment.aborted.path).unsynced:
+                raise Surprise(f"{flushed}, and {segment.aborted.path} is not synced")

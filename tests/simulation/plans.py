@@ -64,6 +64,8 @@ FOR_VOTERS = frozenset(
         "pause",
         "pause all",
         "full disk",
+        "no descriptors",
+        "failing disk",
         "lost disk",
     )
 )
@@ -74,9 +76,10 @@ VOTES = 0.5  # how often they do, where the plan has no others
 UNNOTICED = "held up"  # others come while it lasts, and meet what it has made late
 AMBUSH = "ambush"  # its troubles are short, and cost an ISR nothing unless followers are soon late
 AMBUSHED = "copies"  # most requests that brokers send each other are for its transactions
+REFUSALS = ("no descriptors", "failing disk")  # one comes as number 0, beside others that need the disk
 # How often.
 HAS_SETTING, IS_COMMON, IS_UNNOTICED, HAS_AMBUSH, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.45, 0.3, 0.2
-IS_AMBUSHED = 0.25
+IS_AMBUSHED, HAS_REFUSAL = 0.25, 0.12
 
 DELAYS_S = (0.003, 0.003, 0.05, 0.3)  # the longest that a message takes while nothing is slow
 DISKS_S = (0.0, 0.0, 0.01, 0.1)  # the same for a disk that is written or synced
@@ -129,6 +132,8 @@ def plan_of(
 ) -> Plan:
     """kinds: of troubles. clients: of these one takes part, or two, or none."""
     dice = random.Random(seed)
+    refusals = [each for each in kinds if each in REFUSALS]
+    kinds = [each for each in kinds if each not in REFUSALS] or kinds
     common = [each for each in kinds if each in COMMON] or kinds
     chosen = [
         dice.choice(common if dice.random() < IS_COMMON else kinds)
@@ -168,4 +173,9 @@ def plan_of(
         settings |= SETTINGS["followers are soon late"]
     restarts, votes = dice.random() < RESTARTS, dice.random() < VOTES
     can_vote = "keeps_znodes" not in taking_part and FOR_VOTERS.issuperset(each.kind for each in troubles)
+    if refusals and dice.random() < HAS_REFUSAL:
+        at, kind = dice.randrange(len(troubles)), dice.choice(refusals)
+        refusal = replace(troubles[at], number=0, kind=kind, dice=dice.getrandbits(32), overlaps=True)
+        troubles = (*troubles[:at], refusal, *troubles[at:])
+        settings |= SETTINGS["small segments"]
     return Plan(seed, tuple(taking_part), troubles, delay_s, disk_s, settings, restarts, votes and can_vote)

@@ -6,6 +6,7 @@ Copies of disks are taken now and then while everything runs, as backups are, an
 
 from __future__ import annotations
 
+import errno
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
@@ -30,7 +31,9 @@ from tests.simulation.committed import (
 )
 from tests.simulation.links import HOSTS, Links
 from tests.simulation.plans import CONTROLLER, COORDINATOR, FOLLOWER, LEADER, Trouble
+from tests.simulation.refusals import CAN_BE_REPEATED, NEED_A_DESCRIPTOR, refuse
 from tests.simulation.scenes import BROKERS, START_S, TOPIC, Scene, Surprise
+from tests.world.cluster import ZNODES
 from tests.world.voters import VotingCluster
 
 COORDINATED = (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC)  # as far as they are there
@@ -377,6 +380,16 @@ class Troubles:
         disk.capacity = disk.used_bytes
         await trio.sleep(self._dice.choice((2, 10, 30)))
         self._cluster.host(victim).disk.capacity = None  # its machine may have been started again
+
+    async def _no_descriptors(self, victim: int) -> None:
+        """Something takes the file descriptors of a broker's machine, or of the znodes': files fail to open."""
+        who = self._dice.choice((victim, victim, ZNODES))
+        await refuse(self._cluster, who, errno.ENFILE, NEED_A_DESCRIPTOR, self._dice)
+
+    async def _failing_disk(self, victim: int) -> None:
+        """The disk of a broker fails to read or to write, and is well again."""
+        kinds = self._dice.choice((CAN_BE_REPEATED, *((each,) for each in CAN_BE_REPEATED)))
+        await refuse(self._cluster, victim, errno.EIO, kinds, self._dice)
 
     async def _kill_all(self, victim: int) -> None:
         """kill -9 of all brokers, at once or one after the other. So they come back."""

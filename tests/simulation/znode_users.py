@@ -15,7 +15,7 @@ import trio
 from tests.simulation.patient import PAUSE_S
 from tests.simulation.scenes import Scene, Surprise
 from zk.client import ClientStore
-from zk.errors import BadVersion, ConnectionLoss, MultiError, NoNode, SessionExpired
+from zk.errors import BadVersion, ConnectionLoss, MultiError, NoNode, SessionExpired, ZkError
 from zk.link import Connect
 from zk.operations import Check, SetData
 
@@ -79,6 +79,10 @@ class ZnodeUsers:
                 except NoNode:
                     if not self._scene.took_back:
                         raise
+                except ZkError as error:
+                    if error.code != ZkError.code:
+                        raise
+                    await trio.sleep(PAUSE_S)  # the server could not write, and has changed nothing
 
     async def _count(self, store: ClientStore) -> None:
         await self._pace.rest(2)

@@ -6,7 +6,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, count
 from typing import Any
 
 import trio
@@ -71,7 +71,7 @@ class Cluster:
     """brokers: those that serve, by id. Their hosts are b0, b1, ... alive: those that are starting, too: they may have their
     logs already. settings: {id} in a value is the broker's.
 
-    starts_again: as a service manager does, when a start has failed that can be tried again.
+    starts_again: as a service manager does, when a start has failed that can be tried again, or on a failing disk.
     """
 
     starts_again = False
@@ -89,6 +89,7 @@ class Cluster:
         self.names: dict[int, str] = {}  # hosts of all that ever ran, by id
         self._store = trio.CancelScope()
         self.pauses = Pauses()
+        self.disks_fail_until: dict[str, float] = {}  # by hosts
         self.out_of_order: Exception | None = None  # offsets of a partition were, and that has ended all
         self.watch = Watch(self.alive, self._end_with)
         assert isinstance(world.clock.for_trio, JumpingClock)
@@ -122,6 +123,7 @@ class Cluster:
         self._store = trio.CancelScope()
 
         async def run() -> None:
+            PROCESS.set(ZNODES)
             with self._store:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(database.run)
@@ -161,17 +163,20 @@ class Cluster:
             nonlocal broker
             PROCESS.set(name)
             with scope:
-                while True:
-                    self.alive[broker_id] = broker
+                for attempt in count():
+                    began = trio.current_time()
                     try:
+                        broker = self.alive[broker_id] = self.new_broker(broker_id) if attempt else broker
                         await broker.run(ready.set)
                         break
                     except* StartError as group:
-                        if not self.starts_again or not can_be_tried_again(group):
+                        is_excused = began < self.disks_fail_until.get(name, 0) and not ready.is_set()
+                        if not self.starts_again or not (is_excused or can_be_tried_again(group)):
                             raise
-                    del self.alive[broker_id]
+                        if is_excused:
+                            self.world.host(name).kill()  # the process has ended, whatever it held
+                    self.alive.pop(broker_id, None)
                     await trio.sleep(1)
-                    broker = self.new_broker(broker_id)
             if self.alive.get(broker_id) is broker:  # and no other run of it
                 del self.alive[broker_id]
             ended.set()

@@ -87,4 +87,22 @@ BUGS = (
             ),
         ),
     ),
+    Bug(
+        "reads-a-file-behind-an-abort",
+        (),
+        "A marker that stands in the log is refused where a file cannot be opened, and is written again at its offset.",
+        (Edit("pykbroker/log/index.py", "self._added += entries", "self._listed().extend(entries)"),),
+    ),
+    Bug(
+        "forgets-what-a-failed-flush-has-written",
+        (),
+        "The file of aborted transactions is synced only by the flush that has written it, although that one has failed.",
+        (
+            Edit(
+                "pykbroker/log/flush.py",
+                "                job.aborted.append(segment.aborted)\n",
+                "                segment.aborted.unsynced = False\n",
+            ),
+        ),
+    ),
 )
