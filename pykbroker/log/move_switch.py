@@ -15,10 +15,11 @@ from __future__ import annotations
 import errno
 import re
 from collections.abc import Callable
+from contextlib import ExitStack
 
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.log import Log
-from pykbroker.log.log_dir_owner import LogDir, log_path
+from pykbroker.log.log_dir_owner import LogDir, log_path, start_errors
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.log.log_names import DELETE, NAME_MAX, marked_path
 from pykbroker.log.move_copy import Move
@@ -54,48 +55,59 @@ def give_up(dirs: LogDirs, move: Move) -> None:
 def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
     """The copy, which has everything, is the log from now on. Returns it, opened in its place.
 
-    Raises: OSError; then the first one stays the log.
+    Raises: OSError; then the first one stays the log, or the next start makes the copy it (`_take_back`).
     """
     old, copy, to = move.log, move.copy, move.to
     key = old.topic, old.partition
     copy.advance_start(old.log_start_offset)
     copy.end_close(copy.begin_close())  # not made durable: the recovery point says how far it is
+    dirs.bound(key, copy.recovery_point)
     path, doomed = log_path(to, key), marked_path(old.path, unique, DELETE)
     move_directory(dirs.files, old.path, doomed)
-    try:
+    with ExitStack() as undo:
+        undo.callback(_take_back, dirs, move, doomed)
         dirs.files.rename(copy.path, path)
-        try:
-            new = Log.open(
-                dirs.files,
-                path,
-                *key,
-                old.settings,
-                now_ms,
-                pool=dirs.pool,
-                recovery_point=copy.recovery_point,
-                log_start_offset=old.log_start_offset,
-                clean=True,
-            )
-        except BaseException:
-            dirs.files.rename(path, copy.path)
-            raise
-    except BaseException:
-        dirs.files.rename(doomed, old.path)
-        raise
+        new = Log.open(
+            dirs.files,
+            path,
+            *key,
+            old.settings,
+            now_ms,
+            pool=dirs.pool,
+            recovery_point=copy.recovery_point,
+            log_start_offset=old.log_start_offset,
+            clean=True,
+        )
+        undo.pop_all()
     new.cuts = old.cuts  # it is the same log for who waits for its records
     del dirs.moves[key]
     old.abandon()
     for directory in dirs.dirs:
         directory.logs.pop(key, None)
     dirs.doomed.append(doomed)
-    dirs.bound(key, copy.recovery_point)
     to.logs[key] = dirs.logs[key] = new
     return new
 
 
+def _take_back(dirs: LogDirs, move: Move, doomed: str) -> None:
+    """Both get their former names. Where the disk refuses that, too, the next start removes the first one. So the copy must
+    stay, and nothing may be appended that it lacks.
+    """
+    old = move.log
+    path = log_path(move.to, (old.topic, old.partition))
+    try:
+        if not dirs.files.exists(move.copy.path):
+            dirs.files.rename(path, move.copy.path)
+        dirs.files.rename(doomed, old.path)
+    except OSError as error:
+        old.failure = error
+        interrupt(dirs, move)
+        logger.error("%s cannot get its name back, and takes no records until a restart: %s", old.path, error)
+
+
 def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
     """After `LogDirs.load`: what the last run was moving, and where to. name_of: a topic by its id; what no topic is known
-    of stays as it is, unless it is empty.
+    of stays as it is, unless it is empty. Raises: StartError.
     """
     unfinished: dict[TopicPartition, LogDir] = {}
     for to in dirs.dirs:
@@ -105,7 +117,8 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                 continue
             topic: str | None = match["topic"]
             if len(name) == NAME_MAX:
-                topic_id = read_topic_id(dirs.files, path)
+                with start_errors(to.path):
+                    topic_id = read_topic_id(dirs.files, path)
                 topic = None if topic_id is None else name_of(topic_id)
             if topic is None:
                 if dirs.holds_nothing(path):  # the last run ended before it wrote the id
@@ -116,11 +129,8 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                 dirs.doomed.append(path)
                 unfinished[key] = to
                 continue
-            try:
+            with start_errors(to.path):  # without it the partition would get an empty log, which would count
                 dirs.files.rename(path, log_path(to, key))
-            except OSError as error:
-                logger.error("the log of %s-%d is %s, and cannot be renamed: %s", *key, path, error)
-            else:
-                dirs.resting[key] = [to]
+            dirs.resting[key] = [to]
         to.copies.clear()
     return unfinished

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import trio
 import trio.testing
 
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.errors import ApiError
+from pykbroker.errors import ApiError, StartError
 from pykbroker.log import move_copy, move_switch
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_ALL
@@ -207,3 +208,33 @@ def test_what_is_refused(broker: DataPath) -> None:
         assert code("u", 0, path) == ErrorCode.REPLICA_NOT_AVAILABLE
     broker.change("u", replicas=(1, 0), isr=(1,), leader=1, leader_epoch=1)
     assert Path(here, "u-0").exists(), "where it was last said to go"
+
+
+def refuse_the_name(broker: DataPath, patch: pytest.MonkeyPatch) -> None:
+    """No directory can be renamed to t-0."""
+    rename = broker.files.rename
+
+    def refuse(old: str, new: str) -> None:
+        if new.endswith("/t-0"):
+            raise OSError(errno.EIO, "failed")
+        rename(old, new)
+
+    patch.setattr(broker.files, "rename", refuse)
+
+
+async def test_a_log_whose_copies_both_cannot_get_its_name_loses_nothing(broker: DataPath) -> None:
+    append(broker, b"a")
+    broker.upkeep.moves.order("t", 0, elsewhere(broker))
+    with pytest.MonkeyPatch.context() as patch:
+        refuse_the_name(broker, patch)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(broker.upkeep.moves.run)
+            await broker.replicas.logs.has_deleted.wait()
+            nursery.cancel_scope.cancel()
+        broker.log_dirs.purge()
+        with pytest.raises(OSError, match="failed earlier"):
+            append(broker, b"b")
+        with pytest.raises(StartError, match="failed"):  # and makes no empty log
+            broker.restart(crash=True)
+    broker.restart(crash=True)
+    assert contents(broker) == [b"a"]
