@@ -35,6 +35,7 @@ logger = get_logger(__name__)
 
 NAMED_AFTER_S = 5.0  # a new log by the checkpoints
 PURGE_AGAIN_S = 60.0  # after which deleted logs are tried again that the disk has not let go
+FLUSH_AGAIN_MS = 1_000  # after one for which readers wait has failed
 FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # pauses before a log that could not be opened is tried again
 
 
@@ -111,6 +112,8 @@ class Upkeep:
                 flush_ms = partition.settings.flush_ms
                 if partition.awaits_flush and partition.log.failure is None:
                     await self._flush(partition)
+                    if partition.awaits_flush:
+                        next_ms = min(next_ms, now_ms + FLUSH_AGAIN_MS)
                 if flush_ms == NEVER or partition.log.failure is not None:
                     continue
                 due_ms = partition.flushed_ms + max(flush_ms, SHORTEST_PAUSE_MS)

@@ -105,6 +105,18 @@ def test_log_start_is_kept_through_a_crash(broker: DataPath) -> None:
     assert (broker.partition().log_start_offset, broker.partition().log_end_offset) == (3, 5)
 
 
+def test_a_flush_for_which_readers_wait_is_tried_again(
+    broker: DataPath, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.have(topic("t", config={"flush.messages": "1"}))
+    append(broker.partition())
+    monkeypatch.setattr(
+        broker.files, "sync_directory", Mock(side_effect=[failure(errno.EMFILE), *[None] * 9])
+    )
+    trio.run(Upkeep(broker, 3).run, clock=autojump())
+    assert broker.partition().high_watermark == 1
+
+
 def test_deleted_logs_leave_the_disk(broker: DataPath, tmp_path: Path) -> None:
     async def run() -> None:
         async with trio.open_nursery() as nursery:
