@@ -19,6 +19,7 @@ from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
 from pykbroker.log import replaced_disks
+from pykbroker.log.log_dir_owner import start_errors
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
@@ -121,7 +122,9 @@ class Registration:
             (self._log_dirs.has_new or had > len(dirs)) and bool(await children(self._store, BROKER_TOPICS))
         )
         if not is_shared:
-            self._life = replaced_disks.noted_life(files, self._log_dirs.paths) or replaced_disks.FIRST_LIFE
+            with start_errors(",".join(self._log_dirs.paths)):
+                life = replaced_disks.noted_life(files, self._log_dirs.paths)
+            self._life = life or replaced_disks.FIRST_LIFE
         if may_lack_logs:
             # Nothing that a broker alone should pay for.
             from pykbroker.server.znode_recovery import lost_logs

@@ -16,7 +16,7 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.log import Log
 from pykbroker.log.offsets_file import Checkpoints
-from pykbroker.machine.files import FileLock, Files
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS, FileLock, Files
 from pykbroker.partition_ids import TopicPartition
 
 LOCK = ".lock"
@@ -53,6 +53,8 @@ def open_log_dir(files: Files, path: str) -> LogDir:
         files.mkdir(path)
         lock = files.lock(f"{path}/{LOCK}")
     except OSError as error:
+        if error.errno in OUT_OF_DESCRIPTORS:  # nothing is wrong with the directory
+            raise StartError(f"log.dirs={path}: {error}", ExitCode.IOERR) from None
         fix = "give a directory that this user may write to"
         if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO):
             fix = "mend that, or give another directory"
