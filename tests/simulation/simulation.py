@@ -227,6 +227,9 @@ class Simulation:
                 or {*in_sync(c, state_of(c, (topic.name, each.index)))} != {*each.replicas}
             ]
 
+        # Who is in sync on a disk that still fails may be behind a moment later.
+        if (well_at := max(c.disks_fail_until.values(), default=0)) > trio.current_time():
+            await trio.sleep_until(well_at)
         with trio.move_on_after(180) as scope:
             while behind():  # noqa: ASYNC110 - brokers are looked at from outside
                 await trio.sleep(0.1)
