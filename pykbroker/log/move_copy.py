@@ -23,7 +23,10 @@ PIECE = 1024 * 1024  # bytes that are copied at once: two milliseconds
 
 
 class Move:
-    """to: the directory. copy: what is there so far. large: the batch that comes next, if it is one."""
+    """to: the directory. copy: what is there so far. large: the batch that comes next, if it is one.
+
+    log_is_at: the path of the log while it has given up its name for the copy (move_switch.py).
+    """
 
     def __init__(
         self, files: Files, pool: FilePool, log: Log, to: LogDir, unique: bytes, now_ms: int
@@ -36,6 +39,7 @@ class Move:
         self.copy = Log.open(files, path, log.topic, log.partition, log.settings, now_ms, pool=pool)
         if log.topic_id is not None:
             self.copy.set_topic_id(log.topic_id)
+        self.log_is_at: str | None = None
         self._cuts = -1
         self.large: FileSlice | None = None
         self._written: tuple[bytes, BatchFile | None] = b"", None

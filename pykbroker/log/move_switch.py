@@ -23,13 +23,17 @@ from pykbroker.log.log_dir_owner import LogDir, log_path, start_errors
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.log.log_names import DELETE, NAME_MAX, marked_path
 from pykbroker.log.move_copy import Move
-from pykbroker.machine.files import move_directory
+from pykbroker.machine.files import move_directory, waiting_for_others
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
 COPY = re.compile(r"(?P<topic>.*)-(?P<partition>\d{1,10})\.[0-9a-f]+-future")
+
+
+class Nameless(OSError):
+    """Why a log takes nothing until `take_back` has gone well."""
 
 
 def begin(dirs: LogDirs, log: Log, to: LogDir, unique: bytes, now_ms: int) -> Move:
@@ -47,15 +51,16 @@ def interrupt(dirs: LogDirs, move: Move) -> None:
 
 
 def give_up(dirs: LogDirs, move: Move) -> None:
-    """The log stays where it is."""
+    """The log stays where it is, if it has its name."""
     interrupt(dirs, move)
-    dirs.doomed.append(move.copy.path)
+    if move.log_is_at is None:
+        dirs.doomed.append(move.copy.path)
 
 
 def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
     """The copy, which has everything, is the log from now on. Returns it, opened in its place.
 
-    Raises: OSError; then the first one stays the log, or the next start makes the copy it (`_take_back`).
+    Raises: OSError; then the first one stays the log, once `take_back` has gone well.
     """
     old, copy, to = move.log, move.copy, move.to
     key = old.topic, old.partition
@@ -65,7 +70,8 @@ def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
     path, doomed = log_path(to, key), marked_path(old.path, unique, DELETE)
     move_directory(dirs.files, old.path, doomed)
     with ExitStack() as undo:
-        undo.callback(_take_back, dirs, move, doomed)
+        move.log_is_at = doomed
+        undo.callback(take_back, dirs, move)
         dirs.files.rename(copy.path, path)
         new = Log.open(
             dirs.files,
@@ -89,20 +95,24 @@ def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
     return new
 
 
-def _take_back(dirs: LogDirs, move: Move, doomed: str) -> None:
-    """Both get their former names. Where the disk refuses that, too, the next start removes the first one. So the copy must
-    stay, and nothing may be appended that it lacks.
+def take_back(dirs: LogDirs, move: Move) -> None:
+    """After `replace` has failed, both get their former names. For as long as the disk refuses that, a start would remove
+    the first one. So the copy must stay, and nothing may be appended that it lacks.
     """
     old = move.log
-    path = log_path(move.to, (old.topic, old.partition))
+    assert move.log_is_at is not None
     try:
         if not dirs.files.exists(move.copy.path):
-            dirs.files.rename(path, move.copy.path)
-        dirs.files.rename(doomed, old.path)
+            dirs.files.rename(log_path(move.to, (old.topic, old.partition)), move.copy.path)
+        dirs.files.rename(move.log_is_at, old.path)
     except OSError as error:
-        old.failure = error
-        interrupt(dirs, move)
-        logger.error("%s cannot get its name back, and takes no records until a restart: %s", old.path, error)
+        if old.failure is None:
+            old.failure = Nameless(error.errno, f"it cannot get its name back: {error.strerror}", old.path)
+            logger.error("a log takes no records for now: %s", old.failure)
+    else:
+        move.log_is_at = None
+        if isinstance(old.failure, Nameless):
+            old.failure = None
 
 
 def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
@@ -129,7 +139,8 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                 dirs.doomed.append(path)
                 unfinished[key] = to
                 continue
-            with start_errors(to.path):  # without it the partition would get an empty log, which would count
+            # Without it the partition would get an empty log, which would count.
+            with start_errors(to.path), waiting_for_others():
                 dirs.files.rename(path, log_path(to, key))
             dirs.resting[key] = [to]
         to.copies.clear()

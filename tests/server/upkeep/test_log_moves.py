@@ -16,6 +16,7 @@ from pykbroker.log import move_copy, move_switch
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_ALL
 from pykbroker.server.partitions.record_deletion import delete_records
+from pykbroker.testing.threads import InlineThreads
 from tests.server.data_path import DataPath, batch, topic, values
 from wire.errors import ErrorCode
 
@@ -222,19 +223,30 @@ def refuse_the_name(broker: DataPath, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(broker.files, "rename", refuse)
 
 
-async def test_a_log_whose_copies_both_cannot_get_its_name_loses_nothing(broker: DataPath) -> None:
+@pytest.mark.parametrize("stops", [False, True])
+async def test_a_log_whose_copies_both_cannot_get_its_name_loses_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock, stops: bool
+) -> None:
+    broker = DataPath(tmp_path, dirs=2, threads=InlineThreads())
+    broker.have(topic("t"))
     append(broker, b"a")
     broker.upkeep.moves.order("t", 0, elsewhere(broker))
-    with pytest.MonkeyPatch.context() as patch:
-        refuse_the_name(broker, patch)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(broker.upkeep.moves.run)
-            await broker.replicas.logs.has_deleted.wait()
-            nursery.cancel_scope.cancel()
-        broker.log_dirs.purge()
-        with pytest.raises(OSError, match="failed earlier"):
+    refuse_the_name(broker, monkeypatch)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(broker.upkeep.moves.run)
+        await trio.sleep(10)
+        with pytest.raises(OSError, match="cannot get its name back"):
             append(broker, b"b")
+        if not stops:
+            monkeypatch.undo()
+            await trio.sleep(10)
+            append(broker, b"c")
+        nursery.cancel_scope.cancel()
+    broker.log_dirs.purge()
+    if stops:
         with pytest.raises(StartError, match="failed"):  # and makes no empty log
             broker.restart(crash=True)
+        monkeypatch.undo()
     broker.restart(crash=True)
-    assert contents(broker) == [b"a"]
+    assert contents(broker) == ([b"a"] if stops else [b"a", b"c"])
+    broker.log_dirs.abandon()
