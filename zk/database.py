@@ -29,6 +29,7 @@ log grows until `close`.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -51,6 +52,8 @@ from zk.tree import Applied, Tree
 
 if TYPE_CHECKING:
     from zk.embedded import EmbeddedStore
+
+logger = logging.getLogger(__name__)
 
 # Changes of znodes, of which a transaction may have thousands: replaying them takes 0.01 to 0.06 s.
 SNAPSHOT_EVERY = 1_000
@@ -125,6 +128,7 @@ class Database:
         self.now_ms = now_ms
         self._observers: dict[Observer, None] = {}
         self._closed = trio.Event()
+        self._told_zxid = -1  # `durable_zxid` when a line has told that a sync has to wait
         self._released = False  # the directory is given back, or about to be
         self._syncing: trio.Event | None = None  # set when the sync under way has ended
         self._snapshotting: trio.Event | None = None  # likewise for the snapshot
@@ -377,6 +381,9 @@ class Database:
             for observer in tuple(self._observers):
                 observer.synced()
         elif error.errno in OUT_OF_DESCRIPTORS and not self._released:
+            if self._told_zxid != self.durable_zxid:
+                self._told_zxid = self.durable_zxid
+                logger.warning("changes of znodes wait until the disk can be synced: %s", error)
             self.storage.put_off(job)
             self._work.set()  # `run` tries again, for those who do not wait in a task
         else:

@@ -155,24 +155,32 @@ class Storage:
     def _recover(self, restore: Callable[[Snapshot], None], apply: Callable[[Txn], object]) -> Recovery:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
-        found = numbered(names, "snapshot.")
-        snapshot, bad = self._load_snapshot(found)
+        found, logs = numbered(names, "snapshot."), numbered(names, "log.")
+        snapshot, bad = self._load_snapshot(found, logs[0][0] if logs else None)
         if snapshot is not None:
             restore(snapshot)
             self.last_zxid = snapshot.zxid
-        replayed, cut_bytes = self._replay(numbered(names, "log."), apply)
-        if bad and self.last_zxid < found[-1][0]:  # a leader's snapshot has no log before it
+        replayed, cut_bytes = self._replay(logs, apply)
+        if bad and self.last_zxid < found[-1][0]:
             self.leave_ensemble()
         return Recovery(snapshot.zxid if snapshot else 0, replayed, cut_bytes, tuple(bad))
 
-    def _load_snapshot(self, found: list[tuple[int, str]]) -> tuple[Snapshot | None, list[str]]:
+    def _load_snapshot(
+        self, found: list[tuple[int, str]], logged_from: int | None
+    ) -> tuple[Snapshot | None, list[str]]:
+        """The latest that can be read. Only the log makes up for a later one, and none stands before a leader's snapshot."""
         bad: list[str] = []
         for zxid, name in reversed(found):
             try:
                 return snapshots.decode(zxid, self._files.read(f"{self._data}/{name}")), bad
             except (JuteError, OSError) as error:
-                if isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS:
-                    raise  # nothing is wrong with the file
+                is_logged = not zxid or (logged_from is not None and logged_from <= zxid)
+                if isinstance(error, OSError) and (error.errno in OUT_OF_DESCRIPTORS or not is_logged):
+                    raise  # the next try may go well
+                if not is_logged and logged_from is not None:
+                    raise self._corrupt(
+                        f"{name} cannot be read ({error}), and the log begins behind it"
+                    ) from None
                 bad.append(f"{name}: {error}")
                 logger.warning("%s/%s cannot be read, an older one is taken: %s", self._data, name, error)
         return None, bad

@@ -257,7 +257,7 @@ def test_an_epoch_may_begin_anew_in_the_log_of_an_ensemble(machine: Machine) -> 
 
 
 def test_an_epoch_does_not_begin_where_its_first_transactions_are_missing() -> None:
-    """As where all snapshots before them are damaged."""
+    """As where all snapshots before them are gone."""
     machine = Machine(MemoryDisk())
     machine.tree.zxid = 1 << 32
     for name in ("a", "b", "c"):
@@ -267,7 +267,7 @@ def test_an_epoch_does_not_begin_where_its_first_transactions_are_missing() -> N
     disk = machine.disk.after_kill()
     for name, _ in disk.listdir(DATA):
         if name.startswith("snapshot."):
-            disk.inode(f"{DATA}/{name}").data[40] ^= 1
+            disk.unlink(f"{DATA}/{name}")
     with pytest.raises(CorruptStore, match="are missing before"):
         Machine(disk)
 
