@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import sys
 from collections.abc import Coroutine
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -314,6 +316,18 @@ async def test_failed_flush_is_a_storage_error(broker: DataPath) -> None:
     broker.files.fsync_fails = True
     assert row(await produce(broker, ("t", 0, batch()))).error_code == ErrorCode.KAFKA_STORAGE_ERROR
     assert row(produce(broker, ("t", 0, batch()))).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+
+
+async def test_a_batch_whose_flush_found_no_descriptor_is_not_told_as_lost(
+    broker: DataPath, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.have(topic("t", config={"flush.messages": "1"}))
+    monkeypatch.setattr(
+        broker.files, "sync_directory", Mock(side_effect=[OSError(errno.EMFILE, "too many"), None])
+    )
+    answers = [row(await produce(broker, ("t", 0, numbered(0)))) for _ in range(2)]
+    assert [each.error_code for each in answers] == [ErrorCode.REQUEST_TIMED_OUT, 0]
+    assert broker.partition().high_watermark == 1
 
 
 def test_full_disk_is_a_storage_error_until_there_is_room(broker: DataPath) -> None:

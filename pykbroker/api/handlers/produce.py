@@ -37,6 +37,7 @@ from pykbroker.api.partitions import (
 from pykbroker.errors import ApiError, BadRecords
 from pykbroker.log.log import Appended
 from pykbroker.log.validate import AppendOrigin, Checked, header_of, one_batch, takes_long
+from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from wire.messages.produce import (
@@ -367,7 +368,10 @@ async def wait(
             if scope.cancelled_caught:
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
         except FAILURES as error:
-            fail(ctx, partition.topic, row, error)
+            # The batch stands in the log, and a later flush covers it. After KAFKA_STORAGE_ERROR librdkafka would take it
+            # for not stored, and could send it again in a new epoch.
+            is_kept = isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS
+            fail(ctx, partition.topic, row, ApiError(ErrorCode.REQUEST_TIMED_OUT) if is_kept else error)
             failures.append((partition.topic, row))
     return finish(ctx, request, responses, failures)
 
