@@ -364,7 +364,8 @@ class BrokerLogs:
                 self._remove_tree(path)
                 count += 1
             except OSError as error:
-                failed.append((path, error))
+                if self.files.exists(path):  # else somebody has removed it by hand
+                    failed.append((path, error))
         self.doomed += [path for path, _ in failed]
         if failed:
             raise failed[0][1]

@@ -44,6 +44,10 @@ def offset_name(offset: int) -> str:
     return f"{offset:020d}"
 
 
+class Damaged(OSError):
+    """The disk has given what it has, and that is no batch."""
+
+
 class BatchPosition(NamedTuple):
     """A batch in a segment's file."""
 
@@ -258,7 +262,7 @@ class Segment:
             position += size
 
     def _damaged(self, position: int) -> OSError:
-        return OSError(errno.EIO, f"no record batch at byte {position}", self.handle.path)
+        return Damaged(errno.EIO, f"no record batch at byte {position}", self.handle.path)
 
     def read(
         self,
@@ -390,6 +394,8 @@ class Segment:
         try:
             for place in self.walk(0):
                 self.note_batch(place.position, place.size, place.last_offset, place.max_timestamp)
+        except Damaged:
+            raise  # what stands before can be read, and another walk would come no further
         except OSError:
             # By the timestamps of a first part, retention would take the segment too early.
             self._index = self._times = None

@@ -154,3 +154,18 @@ def test_a_start_offset_behind_the_log_does_not_remove_its_records(
     assert (log.log_start_offset, log.log_end_offset) == (90, 90)
     assert sum(map(len, kept(disk).values())) == 8 * SIZE
     assert "the log begins at 90" in lines(caplog)[0]
+
+
+def test_what_stands_before_the_damage_of_a_segment_without_indexes_can_be_read(
+    disk: Any, open_log: Callable[..., Log]
+) -> None:
+    log = open_log(disk, **SMALL)
+    fill(log)
+    log.close()
+    data_of(disk, "/d/t-0/00000000000000000000.log")[SIZE:] = bytes(SIZE)
+    disk.unlink("/d/t-0/00000000000000000000.index")
+    log = open_log(disk, clean=True, recovery_point=24, **SMALL)
+    with pytest.raises(OSError, match="no record batch"):
+        log.read(0, SIZE, 3)
+    assert log.segments[0].locate(0) is not None
+    assert log.segments[0].retention_timestamp() > 0

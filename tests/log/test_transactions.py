@@ -179,3 +179,15 @@ def test_an_abort_is_whole_although_the_file_of_earlier_ones_cannot_be_read(
     assert log.aborted_transactions(0, 5) == [(1, 0), (1, 2)]
     log.abandon()
     assert open_log(disk).log_end_offset == 5
+
+
+def test_aborted_ones_are_synced_anew_after_a_kill(disk: Any, open_log: Callable[..., Log]) -> None:
+    """Also where all records were flushed: a stop that failed may have replaced their file since."""
+    log = open_log(disk)
+    write(log, 1)
+    end(log, 1, False)
+    log.close()
+    path = log.segments[0].aborted.path
+    disk.atomic_write(path, disk.read(path), durable=False)
+    open_log(disk, recovery_point=2).flush()
+    assert not disk.inode(path).unsynced

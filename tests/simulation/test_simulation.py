@@ -60,7 +60,7 @@ def test_a_part_of_a_plan_is_left_out() -> None:
     plan = next(
         plan
         for plan in (plan_of(seed, [*KINDS], [*CLIENTS]) for seed in range(100))
-        if len(plan.troubles) == 3 and len(plan.clients) == 2
+        if [each.number for each in plan.troubles] == [1, 2, 3] and len(plan.clients) == 2
     )
     first, _, third = plan.troubles
     kept, left_out = plan.clients

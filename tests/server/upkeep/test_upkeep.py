@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -144,6 +145,14 @@ def test_deleted_logs_that_the_disk_does_not_let_go_are_tried_again(
 
     trio.run(run, clock=autojump())
     assert not [*(tmp_path / "log0").glob("*-delete")]
+
+
+def test_a_deleted_log_that_somebody_has_removed_is_no_error(broker: DataPath, tmp_path: Path) -> None:
+    broker.have(topic("t"))
+    broker.drop("t")
+    shutil.rmtree(*(tmp_path / "log0").glob("*-delete"))
+    broker.log_dirs.purge()
+    assert not broker.log_dirs.has_deleted
 
 
 async def test_a_stop_does_not_wait_for_thousands_of_deleted_logs(tmp_path: Path) -> None:
