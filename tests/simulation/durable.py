@@ -59,5 +59,8 @@ def check_flushed(partition: Partition) -> None:
             # While a compacted one waits for its name, a power cut leaves those whose place it takes.
             if not segment.suffix and not disk.is_synced(segment.handle.path):
                 raise Surprise(f"{flushed}, and {segment.handle.path} is not synced")
-            if disk.inode(segment.aborted.path).unsynced:
+            # A cut may bring the end down to the recovery point while that file waits for a flush.
+            if disk.inode(segment.aborted.path).unsynced and not (
+                segment.aborted.unsynced or partition._flushing
+            ):
                 raise Surprise(f"{flushed}, and {segment.aborted.path} is not synced")
