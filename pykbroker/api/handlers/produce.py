@@ -368,8 +368,8 @@ async def wait(
             if scope.cancelled_caught:
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
         except FAILURES as error:
-            # The batch stands in the log, and a later flush covers it. After KAFKA_STORAGE_ERROR librdkafka would take it
-            # for not stored, and could send it again in a new epoch.
+            # The batch stands in the log, and a later flush covers it. After KAFKA_STORAGE_ERROR librdkafka would tell its
+            # user that it is not stored.
             is_kept = isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS
             fail(ctx, partition.topic, row, ApiError(ErrorCode.REQUEST_TIMED_OUT) if is_kept else error)
             failures.append((partition.topic, row))
