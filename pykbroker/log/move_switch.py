@@ -85,6 +85,7 @@ def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
             clean=True,
         )
         undo.pop_all()
+    move.log_is_at = None
     new.cuts = old.cuts  # it is the same log for who waits for its records
     del dirs.moves[key]
     old.abandon()

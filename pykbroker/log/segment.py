@@ -44,7 +44,7 @@ def offset_name(offset: int) -> str:
     return f"{offset:020d}"
 
 
-class Damaged(OSError):
+class NoBatch(OSError):
     """The disk has given what it has, and that is no batch."""
 
 
@@ -262,7 +262,7 @@ class Segment:
             position += size
 
     def _damaged(self, position: int) -> OSError:
-        return Damaged(errno.EIO, f"no record batch at byte {position}", self.handle.path)
+        return NoBatch(errno.EIO, f"no record batch at byte {position}", self.handle.path)
 
     def read(
         self,
@@ -362,7 +362,7 @@ class Segment:
         """Reads both files; where one is missing or makes no sense, both are made again from the batches' headers."""
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
-        if index is None or times is None or not self._may_be_own(index, times):
+        if index is None or times is None or not self._are_usable(index, times):
             self.rebuild_indexes()
             return
         self._index, self._times = index, times
@@ -372,8 +372,10 @@ class Segment:
             self.max_timestamp = times.timestamps[-1]
             self.max_timestamp_offset = self.base_offset + times.offsets[-1]
 
-    def _may_be_own(self, index: OffsetIndex, times: TimeIndex) -> bool:
-        """Nobody syncs the indexes that were made anew of a flushed segment, so a power cut may leave them empty."""
+    def _are_usable(self, index: OffsetIndex, times: TimeIndex) -> bool:
+        """Not if they point behind the end, or are empty although batches have timestamps. A power cut leaves empty ones
+        where they were made anew of a flushed segment, since nobody syncs those.
+        """
         if index.positions and index.positions[-1] >= self.size:
             return False
         return bool(times.timestamps) or self.first_timestamp() < 0
@@ -394,7 +396,7 @@ class Segment:
         try:
             for place in self.walk(0):
                 self.note_batch(place.position, place.size, place.last_offset, place.max_timestamp)
-        except Damaged:
+        except NoBatch:
             raise  # what stands before can be read, and another walk would come no further
         except OSError:
             # By the timestamps of a first part, retention would take the segment too early.

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from pykbroker.log.log import Log
 from pykbroker.log.validate import AppendOrigin
-from tests.log.compacting import compact
-from wire.records.batch import TRANSACTIONAL_BIT, BatchHeader, iterate_batches
+from tests.log.compacting import batches_of, compact
+from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.markers import EndMarker, build_marker, read_marker
-from wire.records.record import Record, build_batch, read_records
+from wire.records.record import Record, build_batch
 
 OPTIONS: dict[str, Any] = {
     "segment_bytes": 600,
@@ -76,23 +76,13 @@ class Run:
         self.log = self.open_log(self.disk, clean=clean, recovery_point=before.recovery_point, **OPTIONS)
         assert self.log.truncated_bytes == 0
 
-    def batches(self) -> list[tuple[BatchHeader, list[Record]]]:
-        found: list[tuple[BatchHeader, list[Record]]] = []
-        offset, end = 0, self.log.log_end_offset
-        while offset < end:
-            data = self.log.read(offset, 500, end)
-            for position, header in iterate_batches(data):
-                found.append((header, read_records(data, header, position)))
-                offset = header.next_offset
-        return found
-
     def committed(self, from_offset: int = 0) -> list[tuple[bytes | None, int]]:
         """(key, offset) of what a consumer with read_committed gets, who goes by the list of aborted transactions."""
         stable = self.log.producers.last_stable_offset(self.log.log_end_offset)
         aborted = sorted(self.log.aborted_transactions(from_offset, stable), key=lambda each: each[1])
         skipped: set[int] = set()
         found = []
-        for header, records in self.batches():
+        for header, records in batches_of(self.log):
             if header.last_offset < from_offset or header.base_offset >= stable:
                 continue
             while aborted and aborted[0][1] <= header.last_offset:
@@ -161,7 +151,7 @@ def test_aborted_records_go_at_once_and_their_marker_later(disk: Any, open_log: 
         run.reopen(clean=True)
         seen.append(
             (
-                [header.base_offset for header, records in run.batches() if records],
+                [header.base_offset for header, records in batches_of(run.log) if records],
                 run.log.aborted_transactions(0, 8),
             )
         )
@@ -182,7 +172,7 @@ def test_a_producer_known_by_its_marker_keeps_its_epoch(disk: Any, open_log: Cal
     run.write(0, b"b")
     for _ in range(4):
         run.compact(60)
-    assert [(header.base_offset, header.count) for header, _ in run.batches()] == [(1, 0), (2, 1)]
+    assert [(header.base_offset, header.count) for header, _ in batches_of(run.log)] == [(1, 0), (2, 1)]
     for name in [name for name in disk.names if name.endswith(".snapshot")]:
         disk.unlink(name)
     run.reopen(clean=False)

@@ -106,7 +106,7 @@ class LogMoves:
                     return
                 await trio.lowlevel.checkpoint()
         except OSError:
-            while move.log_is_at is not None and move in dirs.moves.values() and not partition.closed:
+            while move.log_is_at is not None and not partition.closed:
                 await trio.sleep(LONGEST_PAUSE_S)
                 if not partition.closed:  # else another topic's log may have that name
                     move_switch.take_back(dirs, move)
