@@ -5,7 +5,7 @@
     deciding/      what a request writes and answers   schemas/      what a schema means, and which reads whose data
     topic.py       makes the topic, if there is none   following.py  reads it
     writing.py     writes it, and why no id is given twice
-    electing.py    which registry of a cluster writes  http/         how clients ask
+    election.py    which registry of a cluster writes  http/         how clients ask
     registry.py    all of them together
 
 A registry is a client of its cluster like any other, and no broker knows of it. It speaks Confluent's HTTP interface and

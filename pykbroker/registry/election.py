@@ -1,67 +1,72 @@
-"""Who writes, for those who ask it. electing.py finds out where there may be several registries."""
+"""The interface of the leader election. group_election.py implements it for clusters with several registries."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
+DEFAULT_GROUP_ID = "schema-registry"
+
 
 class Identity(NamedTuple):
-    """Where a registry is found."""
+    """The address that a registry advertises to the other registries."""
 
     host: str
     port: int
     scheme: str = "http"
-    may_write: bool = True
+    is_leader_eligible: bool = True
 
     @property
     def url(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.scheme}://{host}:{self.port}"
 
-    def document(self, writes: bool) -> dict[str, Any]:
+    def document(self, is_leader: bool) -> dict[str, Any]:
+        """Return the JSON form of Confluent's `SchemaRegistryIdentity`."""
         return {
             "version": 1,
             "host": self.host,
             "port": self.port,
-            "master_eligibility": self.may_write,
+            "master_eligibility": self.is_leader_eligible,
             "scheme": self.scheme,
-            "leader": writes,
+            "leader": is_leader,
         }
 
 
-def identity_of(document: Mapping[str, Any]) -> Identity:
-    """Raises: KeyError, TypeError, ValueError."""
-    scheme, may_write = document.get("scheme") or "http", document.get("master_eligibility", True)
-    return Identity(str(document["host"]), int(document["port"]), str(scheme), bool(may_write))
+def parse_identity(document: Mapping[str, Any]) -> Identity:
+    """Parse the result of `Identity.document`. Raises: KeyError, TypeError, ValueError."""
+    scheme, is_leader_eligible = document.get("scheme") or "http", document.get("master_eligibility", True)
+    return Identity(str(document["host"]), int(document["port"]), str(scheme), bool(is_leader_eligible))
 
 
 class Election(Protocol):
-    """writer: who writes; None: nobody is known now. is_mine: it is this registry."""
+    """Tracks which registry is the leader, the only one that writes to the schemas topic."""
 
     @property
-    def writer(self) -> Identity | None: ...
+    def writer(self) -> Identity | None:
+        """The leader, or None while it is unknown."""
 
     @property
-    def is_mine(self) -> bool: ...
+    def is_mine(self) -> bool:
+        """Whether this registry is the leader."""
 
-    def wait(self, patience_s: float) -> None:
-        """Until somebody is known."""
+    def wait(self, timeout_s: float) -> None:
+        """Wait until the leader is known."""
 
     def doubt(self) -> None:
-        """Somebody else writes. Whether this one still does is to be asked."""
+        """Report that another registry has written. The leader is unknown until the coordinator confirms it."""
 
     def stop(self) -> None: ...
 
 
-class Alone:
-    """The only registry of its cluster, as in a test."""
+class SoleInstance:
+    """The `Election` of a cluster's only registry, as in a test: that registry is always the leader."""
 
     def __init__(self, me: Identity) -> None:
         self.writer = me
         self.is_mine = True
 
-    def wait(self, patience_s: float) -> None: ...
+    def wait(self, timeout_s: float) -> None: ...
 
     def doubt(self) -> None: ...
 

@@ -1,7 +1,7 @@
-"""Reads the topic `_schemas` from its beginning on, in a thread of its own, and keeps what it says (subjects.py).
+"""Consume the schemas topic from its beginning, and apply each record to `Subjects`.
 
-Nobody who asks for something waits for this thread: `Subjects` can be read at any moment. Who has written waits here until
-what he wrote was read.
+The counterpart in Confluent's registry is `KafkaStoreReaderThread`. Read requests never wait for this thread, because
+`Subjects` can be read at any time. A write request waits here until its own records have been read back.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.own_thread import OwnThread
 from pykbroker.program_log import get_logger
-from pykbroker.registry.stored import NOOP, TOPIC, read_key, read_value
+from pykbroker.registry.stored import NOOP, read_key, read_value
 from pykbroker.registry.subjects import Subjects
-from pykbroker.registry.topic import has_made_topic, keep_schemas
+from pykbroker.registry.topic import SchemasTopic, ensure_compacted, try_create_topic
 from wire.records.batch import MAGIC_OFFSET, MAGIC_V2, peek_size, read_header
 from wire.records.visible import visible_records
 
 logger = get_logger(__name__)
 
 FIRST_PRODUCER_ID = 1 << 62
-"""Brokers give producers small numbers, so this one and those behind it are the registries' own (writing.py)."""
-MOST_PRODUCER_IDS = 1 << 20
+"""Brokers assign small producer IDs, so the registries can use this one and the following ones (see writing.py)."""
+PRODUCER_ID_COUNT = 1 << 20
 WRITER = "writer"
-"""In the value of a NOOP: who begins to write with it."""
-GONE = "~"
-"""A writer of whom the topic tells no more; behind every name."""
-AGAIN_S = 0.2
-LONGEST_STOP_S = 2.0
+"""The field of a NOOP record that names the writer whose term begins with that record."""
+UNKNOWN_WRITER = "~"
+"""Stands for a writer whose NOOP record was removed by compaction. It sorts after every real name."""
+RETRY_BACKOFF_S = 0.2
+STOP_TIMEOUT_S = 2.0
 
 
 class Term(NamedTuple):
-    """The time of one writer; a later one is greater. writer: a name that he alone has."""
+    """The period in which one registry writes. A later term compares greater. `writer` is unique to the term."""
 
     producer_id: int
     epoch: int
@@ -47,24 +47,31 @@ class Term(NamedTuple):
 
 
 class Follower:
-    """reach: connects to the cluster.
+    """The thread that reads the schemas topic.
 
-    subjects: what the topic says. position: the offset behind what was read. term: the latest that was seen.
+    Attributes:
+        topic: The name of the topic.
+        subjects: The state after all records read so far.
+        position: The next offset to read.
+        term: The latest term seen in the topic.
+        failure: Why the topic cannot be read at the moment, or None.
     """
 
-    def __init__(self, reach: Callable[[], Cluster]) -> None:
-        self._reach = reach
+    def __init__(self, connect: Callable[[], Cluster], topic: SchemasTopic) -> None:
+        self._connect = connect
+        self._topic_spec = topic
+        self.topic = topic.name
         self._topic_id = b""
-        self._moved = Condition()
+        self._progress = Condition()
         self._clock = SystemClock()
-        self._is_over = False
+        self._is_stopped = False
         self._cluster: Cluster | None = None
         self.failure: str | None = None
-        self._is_refused = False
-        self._begin_anew()
+        self._has_fatal_error = False
+        self._reset()
         self._thread = OwnThread(target=self._run, name="registry reader")
 
-    def _begin_anew(self) -> None:
+    def _reset(self) -> None:
         self.subjects = Subjects()
         self.position = 0
         self.end: int | None = None
@@ -74,88 +81,94 @@ class Follower:
         self._thread.start()
 
     def stop(self) -> None:
-        """It reads no more when this returns."""
-        self._is_over = True
-        with self._moved:
-            self._moved.notify_all()
+        """Stop reading, and wait for the thread to end."""
+        self._is_stopped = True
+        with self._progress:
+            self._progress.notify_all()
         cluster = self._cluster
         if cluster is not None:
             cluster.abort()
-        self._thread.join(LONGEST_STOP_S)
+        self._thread.join(STOP_TIMEOUT_S)
 
     @property
     def is_ready(self) -> bool:
-        """Whether it has read all that was there when it began."""
+        """Whether the reader has reached the end offset that the topic had when it connected."""
         return self.end is not None and self.position >= self.end
 
-    def wait_ready(self, patience_s: float) -> bool:
-        """It waits for brokers that are away, and not for rights that nobody has given."""
-        return self._wait(lambda: self.is_ready or self._is_refused, patience_s) and self.is_ready
+    def wait_ready(self, timeout_s: float) -> bool:
+        """Wait until `is_ready`. Unavailable brokers are waited for; a fatal error, such as a missing ACL, is not."""
+        return self._wait(lambda: self.is_ready or self._has_fatal_error, timeout_s) and self.is_ready
 
-    def wait_behind(self, offset: int, patience_s: float) -> bool:
-        """Until the record at this offset was read."""
-        return self._wait(lambda: self.position > offset, patience_s)
+    def wait_behind(self, offset: int, timeout_s: float) -> bool:
+        """Wait until the record at `offset` has been read."""
+        return self._wait(lambda: self.position > offset, timeout_s)
 
     def rest(self, seconds: float) -> None:
-        """Or until something was read."""
-        with self._moved:
-            self._moved.wait(seconds)
+        """Sleep for `seconds`, or until the next fetch returns."""
+        with self._progress:
+            self._progress.wait(seconds)
 
-    def _wait(self, is_so: Callable[[], bool], patience_s: float) -> bool:
-        with self._moved:
-            return self._moved.wait_for(lambda: is_so() or self._is_over, patience_s) and is_so()
+    def _wait(self, predicate: Callable[[], bool], timeout_s: float) -> bool:
+        with self._progress:
+            return self._progress.wait_for(lambda: predicate() or self._is_stopped, timeout_s) and predicate()
 
-    # in its own thread
+    # The following methods run in the reader thread.
 
     def _run(self) -> None:
-        while not self._is_over:
+        while not self._is_stopped:
             try:
-                with self._reach() as cluster:
+                with self._connect() as cluster:
                     self._cluster = cluster
-                    self._follow(cluster)
+                    self._read_topic(cluster)
             except Missing:
-                if self._is_over:
+                if self._is_stopped:
                     return
-                logger.warning("the topic %s has gone; the registry begins anew", TOPIC)
-                self._begin_anew()
+                logger.warning(
+                    "Topic %s was deleted; the schema registry starts again with no schemas", self.topic
+                )
+                self._reset()
             except StartError as error:
-                if self.failure is None and not self._is_over:
-                    logger.warning("the schema registry reads no more for now: %s", error)
+                if self.failure is None and not self._is_stopped:
+                    logger.warning(
+                        "The schema registry cannot read topic %s and keeps trying: %s", self.topic, error
+                    )
                 self.failure = str(error)
-                self._is_refused = isinstance(error, Failed) and error.is_final
-                with self._moved:
-                    self._moved.notify_all()
-                self.rest(AGAIN_S)
+                self._has_fatal_error = isinstance(error, Failed) and error.is_final
+                with self._progress:
+                    self._progress.notify_all()
+                self.rest(RETRY_BACKOFF_S)
             except Exception:
-                if self._is_over:
-                    return  # its connection was cut
-                logger.exception("a bug stopped the reader of the schema registry; it begins anew")
-                self._begin_anew()
-                self.rest(AGAIN_S)
+                if self._is_stopped:
+                    return  # `stop` aborted the connection
+                logger.exception(
+                    "Unexpected error in the schema registry's reader; reloading topic %s", self.topic
+                )
+                self._reset()
+                self.rest(RETRY_BACKOFF_S)
 
-    def _follow(self, cluster: Cluster) -> None:
+    def _read_topic(self, cluster: Cluster) -> None:
         """Raises: Failed, Missing."""
         is_new = False
-        if not is_there(cluster, TOPIC):
-            self.end, self.failure = 0, None  # nobody has to wait until it is made
-            with self._moved:
-                self._moved.notify_all()
-            is_new = has_made_topic(cluster)
+        if not is_there(cluster, self.topic):
+            self.end, self.failure = 0, None  # read requests need not wait for the topic's creation
+            with self._progress:
+                self._progress.notify_all()
+            is_new = try_create_topic(cluster, self._topic_spec)
         if not is_new:
-            keep_schemas(cluster)
-        (topic,) = topics_named(cluster, [TOPIC])
-        end = 0 if is_new else offsets_at(cluster, [topic], LATEST).get((TOPIC, 0))
+            ensure_compacted(cluster, self.topic)
+        (topic,) = topics_named(cluster, [self.topic])
+        end = 0 if is_new else offsets_at(cluster, [topic], LATEST).get((self.topic, 0))
         if end is None:
-            raise Failed(f"the topic {TOPIC} has no leader now")
-        before, self._topic_id = self._topic_id, bytes(topic.topic_id)
-        if self.position and (end < self.position or before != self._topic_id):
-            logger.warning("the topic %s is another one now; the registry begins anew", TOPIC)
-            self._begin_anew()
-        self.end, self.failure, self._is_refused = end, None, False
-        reader = RecordReader(cluster, TOPIC, {0: self.position}, ends=None)
-        while not self._is_over:
-            with self._moved:
-                self._moved.notify_all()
+            raise Failed(f"the topic {self.topic} has no leader")
+        previous_id, self._topic_id = self._topic_id, bytes(topic.topic_id)
+        if self.position and (end < self.position or previous_id != self._topic_id):
+            logger.warning("Topic %s was recreated or truncated; the schema registry reloads it", self.topic)
+            self._reset()
+        self.end, self.failure, self._has_fatal_error = end, None, False
+        reader = RecordReader(cluster, self.topic, {0: self.position}, ends=None)
+        while not self._is_stopped:
+            with self._progress:
+                self._progress.notify_all()
             for fetched in reader.fetch():
                 if fetched.data:
                     self._apply(fetched.data)
@@ -166,7 +179,7 @@ class Follower:
         while (size := peek_size(data, position, end)) is not None and position + size <= end:
             batch = data[position : position + size]
             position += size
-            term = term_of(batch)
+            term = batch_term(batch)
             for record in visible_records(batch):
                 key, value = read_key(record.key), read_value(record.value)
                 if key is None or record.offset < self.position:
@@ -174,15 +187,15 @@ class Follower:
                 if key.kind == NOOP and value and term is not None and term > self.term:
                     self.term = term._replace(writer=str(value.get(WRITER)))
                 self.subjects.apply(key, value, record.timestamp, record.key or b"")
-            if term is not None and term > self.term:  # its first records were compacted
-                self.term = term._replace(writer=GONE)
+            if term is not None and term > self.term:  # compaction removed the term's NOOP record
+                self.term = term._replace(writer=UNKNOWN_WRITER)
 
 
-def term_of(batch: bytes) -> Term | None:
-    """In which it was written, if a registry of this kind has."""
+def batch_term(batch: bytes) -> Term | None:
+    """Return the term in which a batch was written, or None if a pykbroker registry did not write it."""
     if batch[MAGIC_OFFSET] < MAGIC_V2:
         return None
     header = read_header(batch)
-    if not 0 <= header.producer_id - FIRST_PRODUCER_ID < MOST_PRODUCER_IDS:
+    if not 0 <= header.producer_id - FIRST_PRODUCER_ID < PRODUCER_ID_COUNT:
         return None
     return Term(header.producer_id, header.producer_epoch)

@@ -2,7 +2,7 @@
 
     clients -> http/server.py -> http/reads.py        -> subjects.py <- following.py <- the topic
                               -> writing.py: decide, write, wait until it was read          ^
-                              -> the registry that writes, as electing.py says  ------------'
+                              -> the registry that writes, (group_election.py) -------------'
 
 What is asked before the topic was read waits for that.
 """
@@ -18,10 +18,11 @@ from pykbroker.client.connection import Habits
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.open_port import OpenPort
-from pykbroker.registry.election import Alone, Election, Identity
+from pykbroker.registry.election import Election, Identity, SoleInstance
 from pykbroker.registry.following import Follower
 from pykbroker.registry.http.logins import Logins
 from pykbroker.registry.refusals import store_failed
+from pykbroker.registry.topic import SchemasTopic
 from pykbroker.registry.writing import Writer
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ class Registry:
         with self._lock:
             if self._parts is None:
                 reach = self._way.reach
-                follower = Follower(reach)
+                follower = Follower(reach, SchemasTopic())
                 election = self._election()
                 self._parts = Parts(follower, election, Writer(follower, election, reach))
                 follower.start()
@@ -113,10 +114,10 @@ class Registry:
 
     def _election(self) -> Election:
         if self._is_alone:
-            return Alone(self.identity)
-        from pykbroker.registry.electing import Member
+            return SoleInstance(self.identity)
+        from pykbroker.registry.group_election import GroupElection
 
-        return Member(self.identity, self._way.reach)
+        return GroupElection(self.identity, self._way.reach)
 
     def forget(self) -> None:
         """The topic is to be deleted. The next request begins anew."""

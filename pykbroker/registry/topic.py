@@ -1,6 +1,8 @@
-"""The topic itself: it is made if there is none, and keeps all schemas, whoever has made it."""
+"""Create the schemas topic, and make sure that its cleanup policy never deletes a schema."""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, Missing, NotReached, refusal
@@ -11,44 +13,51 @@ from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
-REPLICAS = 3
 POLICY, COMPACT = "cleanup.policy", "compact"
 
 
-def has_made_topic(cluster: Cluster) -> bool:
-    """False: somebody else was quicker. Raises: Failed."""
-    replicas = min(REPLICAS, len(cluster.nodes()))
-    made = create_topic(cluster, TOPIC, 1, replicas, [(POLICY, COMPACT)])
-    if made.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-        raise refusal(made.error_code, made.error_message, f"the topic {TOPIC}")
-    return not made.error_code
+class SchemasTopic(NamedTuple):
+    """The topic that stores the schemas. A cluster with fewer brokers gets a lower replication factor."""
+
+    name: str = TOPIC
+    replication_factor: int = 3
 
 
-def keep_schemas(cluster: Cluster) -> None:
-    """A consumer that asks for the topic may have had it made, with the usual settings: these delete schemas after a week.
+def try_create_topic(cluster: Cluster, topic: SchemasTopic) -> bool:
+    """Create the topic. Return False if another client created it first. Raises: Failed."""
+    replicas = min(topic.replication_factor, len(cluster.nodes()))
+    result = create_topic(cluster, topic.name, 1, replicas, [(POLICY, COMPACT)])
+    if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
+        raise refusal(result.error_code, result.error_message, f"the topic {topic.name}")
+    return not result.error_code
+
+
+def ensure_compacted(cluster: Cluster, topic: str) -> None:
+    """Set `cleanup.policy=compact` on an existing topic.
+
+    A consumer may have auto-created the topic with the broker's defaults, which delete records after a week.
 
     Raises: Failed.
     """
-    # Where the registry has made the topic, none of this is needed.
-    from pykbroker.client import config_requests
+    from pykbroker.client import config_requests  # not needed when the registry has just created the topic
 
     try:
-        settings = config_requests.configs_of(cluster, config_requests.TOPIC, TOPIC)
-        policy = next((each.value for each in settings if each.name == POLICY), COMPACT)
+        configs = config_requests.configs_of(cluster, config_requests.TOPIC, topic)
+        policy = next((each.value for each in configs if each.name == POLICY), COMPACT)
     except (NotReached, Missing):
         raise
     except Failed as error:
-        logger.info("it cannot be seen whether the topic %s keeps all schemas: %s", TOPIC, error)
+        logger.info("Cannot check the %s of topic %s: %s", POLICY, topic, error)
         return
     if policy == COMPACT:
         return
     try:
-        config_requests.change_configs(cluster, config_requests.TOPIC, TOPIC, {POLICY: COMPACT})
+        config_requests.change_configs(cluster, config_requests.TOPIC, topic, {POLICY: COMPACT})
     except Failed as error:
-        why = f"the topic {TOPIC} has {POLICY}={policy} and would lose schemas; set {POLICY}={COMPACT}"
-        failed = Failed(f"{why} (the registry may not: {error})")
+        cause = f"the topic {topic} has {POLICY}={policy} and would lose schemas; set {POLICY}={COMPACT}"
+        failed = Failed(f"{cause} (the registry could not change it: {error})")
         failed.is_final = error.is_final
         raise failed from error
     logger.warning(
-        "the topic %s had %s=%s and would have lost schemas; it has %s now", TOPIC, POLICY, policy, COMPACT
+        "Changed %s of topic %s from %s to %s, so that no schema is deleted", POLICY, topic, policy, COMPACT
     )

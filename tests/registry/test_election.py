@@ -1,4 +1,4 @@
-"""Who writes, as the leader of the group decides."""
+"""The group leader's choice of the registry leader."""
 
 from __future__ import annotations
 
@@ -6,20 +6,24 @@ import json
 
 import pytest
 
-from pykbroker.registry.electing import choice_among, said_by
 from pykbroker.registry.election import Identity
+from pykbroker.registry.group_election import choose_leader, parse_member_metadata
 
 ONE, OTHER = Identity("a", 1), Identity("b", 1)
 
 
-def told(identity: Identity, writes: bool = False) -> bytes:
-    return json.dumps(identity.document(writes)).encode()
+def metadata(identity: Identity, is_leader: bool = False) -> bytes:
+    return json.dumps(identity.document(is_leader)).encode()
 
 
 @pytest.mark.parametrize(
-    "nonsense", [b"", b"\xff", b"7", b"[]", b'{"host": "c"}', b'{"host": "c", "port": "x"}']
+    "invalid", [b"", b"\xff", b"7", b"[]", b'{"host": "c"}', b'{"host": "c", "port": "x"}']
 )
-def test_a_member_that_makes_no_sense_keeps_nobody_from_writing(nonsense: bytes) -> None:
-    members = {"x": said_by(nonsense), "one": said_by(told(ONE)), "other": said_by(told(OTHER, writes=True))}
-    chosen = choice_among(members)
+def test_invalid_member_metadata_does_not_prevent_an_election(invalid: bytes) -> None:
+    members = {
+        "x": parse_member_metadata(invalid),
+        "one": parse_member_metadata(metadata(ONE)),
+        "other": parse_member_metadata(metadata(OTHER, is_leader=True)),
+    }
+    chosen = choose_leader(members)
     assert (chosen["master"], chosen["error"]) == ("other", 0)
