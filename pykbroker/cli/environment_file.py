@@ -1,4 +1,4 @@
-"""`pykbroker settings --from-environment`: the KAFKA_* variables as a server.properties, which `--config` takes."""
+"""`pykbroker settings --from-environment`: print the KAFKA_* environment variables as a server.properties file."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from pykbroker.config.written_lines import meant
 
 
 def print_file(show_passwords: bool) -> int:
-    """What is wrong with it is told behind it, as a start would."""
-    fallbacks, given, skipped = environ_layers(os.environ)
-    values, origins = merge([fallbacks, given])
+    """Print the file, then validate the settings as startup would. Raises: ConfigError, StartError."""
+    defaults, given, skipped = environ_layers(os.environ)
+    values, origins = merge([defaults, given])
     for name in sorted(origins.keys() & values.keys()):
         setting = base_setting(name)
-        is_secret = setting is None or setting.sensitive  # what nobody knows may be anything
+        is_secret = setting is None or setting.sensitive  # an unknown setting may be a password
         value = HIDDEN if is_secret and values[name] and not show_passwords else values[name]
         print(f"# {origins[name]}\n{meant(name, value, origins[name])}")
     if skipped:
-        print(f"# no settings: {', '.join(skipped)}")
+        print(f"# not settings: {', '.join(skipped)}")
     if not origins:
-        print("# no KAFKA_* variable names a setting")
+        print("# no KAFKA_* environment variable names a setting")
     load(environ=os.environ)
     return 0

@@ -1,11 +1,11 @@
-"""Whether there is an authorizer, and what its own settings say (config/tables/plug_ins.py)."""
+"""The settings of the ACL authorizer (see config/tables/plug_ins.py)."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.config.setting import REFUSALS
 from pykbroker.config.values import parse
 from pykbroker.errors import ConfigError
 from pykbroker.text.words import list_of
@@ -15,62 +15,66 @@ if TYPE_CHECKING:
 
 CLASS = "authorizer.class.name"
 SUPER_USERS = "super.users"
-OPEN = "allow.everyone.if.no.acl.found"
+ALLOW_EVERYONE = "allow.everyone.if.no.acl.found"
 
-SERVED = (
+SUPPORTED_CLASSES = (
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 )
-"""Kafka's classes, the newest first. They decide alike, and each of them stands for this broker's authorizer."""
+"""Kafka's authorizer classes, newest first. They make the same decisions, and each selects this broker's authorizer."""
 
 
 class AuthorizerSettings(NamedTuple):
-    """super_users: principals as text. is_open: everybody may do everything to a resource without ACLs."""
+    """The super users' principals, and whether a resource without ACLs is open to every principal."""
 
     super_users: frozenset[str]
     is_open: bool
 
 
 def authorizer_of(config: BrokerConfig) -> AuthorizerSettings | None:
-    """None: there is no authorizer, and everybody may do everything. Raises: ConfigError."""
+    """Return the authorizer's settings, or None if no authorizer is configured. Raises: ConfigError."""
+    text = config.raw(ALLOW_EVERYONE) or "false"
+    try:
+        is_open = bool(parse("boolean", text))
+    except ValueError as error:
+        raise ConfigError(ALLOW_EVERYONE, text, f"{error}; give true or false") from None
     name = config.text(CLASS)
     if not name:
-        _check_alone(config)
         return None
-    if name not in SERVED:
-        raise ConfigError(
-            CLASS, name, f"it {REFUSALS['class']}; give {SERVED[0]}, whose ACLs are served here"
-        )
+    if name not in SUPPORTED_CLASSES:
+        fix = f"pykbroker cannot load Java classes; use {SUPPORTED_CLASSES[0]}, whose ACLs it supports"
+        raise ConfigError(CLASS, name, fix)
     given = config.raw(SUPER_USERS) or ""
-    # Names of certificates have commas and blanks, but none before `User:`.
+    # A certificate's distinguished name contains commas and spaces, but not directly before "User:".
     super_users = frozenset(list_of(re.sub(r"[,\s]+(?=User:)", ";", given), ";"))
-    for each in super_users:
-        if not all(each.partition(":")):
-            fix = f"{each!r} is not KIND:NAME; give for example User:admin;User:broker"
+    for principal in super_users:
+        if not all(principal.partition(":")):
+            fix = f"{principal!r} is not TYPE:NAME; give for example User:admin;User:broker"
             raise ConfigError(SUPER_USERS, given, fix)
-        if is_misspelt(each):
-            fix = f"nobody is called {each!r}; give User:NAME, with a semicolon before the next one"
+        if _is_misspelled(principal):
+            fix = (
+                f"{principal!r} matches no principal; give User:NAME, and separate principals with semicolons"
+            )
             raise ConfigError(SUPER_USERS, given, fix)
-    text = config.raw(OPEN) or "false"
-    try:
-        return AuthorizerSettings(super_users, bool(parse("boolean", text)))
-    except ValueError as error:
-        raise ConfigError(OPEN, text, f"{error}; give true or false") from None
+    return AuthorizerSettings(super_users, is_open)
 
 
-def is_misspelt(principal: str) -> bool:
-    """It would make nobody a super user, and nobody could give rights to anybody."""
+def missing_authorizer_warnings(values: Mapping[str, str]) -> list[str]:
+    """Warn if the settings deny access by default but configure no authorizer.
+
+    This is not an error, because `false` is Kafka's default and many configurations repeat it.
+    """
+    value = values.get(ALLOW_EVERYONE, "").strip()
+    if values.get(CLASS, "").strip() or not value or parse("boolean", value):
+        return []
+    return [
+        f"{ALLOW_EVERYONE}={value} has no effect without an authorizer, so every client may do everything; "
+        f"set {CLASS}={SUPPORTED_CLASSES[0]} to enforce ACLs"
+    ]
+
+
+def _is_misspelled(principal: str) -> bool:
+    """Detect "user:admin" and "User: admin", which would leave the cluster without a principal that can add ACLs."""
     kind, _, name = principal.partition(":")
     return (kind != "User" and kind.strip().lower() == "user") or name != name.strip()
-
-
-def _check_alone(config: BrokerConfig) -> None:
-    """Whoever wants this believes to be protected, and is not. Super users alone have what they shall have.
-
-    Raises: ConfigError.
-    """
-    value = config.raw(OPEN)
-    if value is not None and value.strip().lower() not in ("", "true"):
-        fix = f"nobody heeds it without an authorizer; give {CLASS}={SERVED[0]}, too, or remove it"
-        raise ConfigError(OPEN, value, fix)

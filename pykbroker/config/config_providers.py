@@ -15,8 +15,8 @@ import os
 import re
 from collections.abc import Callable, Mapping
 
+from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.errors import ConfigError
-from pykbroker.text.files import read_text
 from pykbroker.text.paths import is_within
 from pykbroker.text.words import list_of
 
@@ -28,16 +28,18 @@ Look = Callable[[str, str], str | None]
 """What a provider has: (path, key); None: nothing. Raises: StartError, ValueError."""
 
 
-def resolved(values: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, str]:
+def resolved(
+    values: Mapping[str, str], environ: Mapping[str, str], files: FileView = HOST_FILES
+) -> dict[str, str]:
     """The settings with what stands elsewhere. Raises: ConfigError, StartError."""
-    looks = {name: provider_of(name, values, environ) for name in list_of(values.get(PROVIDERS, ""))}
+    looks = {name: provider_of(name, values, environ, files) for name in list_of(values.get(PROVIDERS, ""))}
     return {
         name: value if name.startswith(PROVIDERS) or "${" not in value else filled(name, value, looks)
         for name, value in values.items()
     }
 
 
-def provider_of(name: str, values: Mapping[str, str], environ: Mapping[str, str]) -> Look:
+def provider_of(name: str, values: Mapping[str, str], environ: Mapping[str, str], files: FileView) -> Look:
     """Raises: ConfigError."""
     setting = f"{PROVIDERS}.{name}.class"
     given = values.get(setting, "").strip()
@@ -47,18 +49,18 @@ def provider_of(name: str, values: Mapping[str, str], environ: Mapping[str, str]
 
     def checked(path: str) -> str:
         """Raises: ValueError."""
-        real, allowed = os.path.realpath(path), parameter("allowed.paths")
-        if allowed and not any(is_within(real, os.path.realpath(each)) for each in list_of(allowed)):
+        real, allowed = files.real_path(path), parameter("allowed.paths")
+        if allowed and not any(is_within(real, files.real_path(each)) for each in list_of(allowed)):
             raise ValueError(f"{path} is not among {PROVIDERS}.{name}.param.allowed.paths")
         return real
 
     def in_file(path: str, key: str) -> str | None:
         from pykbroker.config.properties import parse_properties
 
-        return parse_properties(read_text(checked(path), f"${{{name}:...}}")).get(key)
+        return parse_properties(files.read_text(checked(path), f"${{{name}:...}}")).get(key)
 
     def in_folder(path: str, key: str) -> str | None:
-        return read_text(checked(os.path.join(path, key)), f"${{{name}:...}}")
+        return files.read_text(checked(os.path.join(path, key)), f"${{{name}:...}}")
 
     def in_environment(_path: str, key: str) -> str | None:
         from pykbroker.text.java_patterns import compiled

@@ -1,16 +1,17 @@
-"""The server.properties that the start scripts of Kafka's images would write of an environment.
+"""Translate environment variables into the server.properties that the start script of a Kafka image would write.
 
-| image | known by | what else its scripts make of variables |
+| image | recognized by | further variables are read in |
 |---|---|---|
-| apache/kafka, Confluent | all else | config/image_variables.py, config/key_store_variables.py |
-| Bitnami | KAFKA_CFG_..., KAFKA_TLS_..., users | the same, and config/login_variables.py |
-| wurstmeister | KAFKA_ADVERTISED_HOST_NAME, KAFKA_CREATE_TOPICS ... | config/image_variables.py |
+| apache/kafka, Confluent | (the default) | image_variables.py, key_store_variables.py |
+| Bitnami | KAFKA_CFG_..., KAFKA_TLS_..., KAFKA_CLIENT_USERS | the same, and login_variables.py |
+| wurstmeister | KAFKA_ADVERTISED_HOST_NAME, KAFKA_CREATE_TOPICS ... | image_variables.py |
 
-`KAFKA_NUM_PARTITIONS=3` is num.partitions=3: the prefix goes, letters become small, `_` becomes `.`, `__` becomes `_` and
-`___` becomes `-`. Bitnami's prefix is `KAFKA_CFG_`. Files often have variables of two images, so all are read alike.
+`KAFKA_NUM_PARTITIONS=3` sets num.partitions=3: the prefix is removed, the name is converted to lower case, `_` becomes `.`,
+`__` becomes `_` and `___` becomes `-`. Bitnami's prefix is `KAFKA_CFG_`. Compose files often mix the variables of two
+images, so the variables of all images are always read.
 
-Not every KAFKA_* variable is a setting: some are for the Java process, the start scripts or other programs, and a Kubernetes
-service called "kafka" injects some too. Those are skipped.
+Some KAFKA_* variables are not settings. They configure the JVM, the start scripts or other programs, or Kubernetes injects
+them for a service named "kafka". These are skipped.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from collections.abc import Mapping
 
 from pykbroker.config import image_variables, key_store_variables, login_variables
 from pykbroker.config.broker import BROKER, base_setting
+from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.written_lines import Line, copied
 
 SKIPPED = {
-    # the Java process and its start scripts
+    # The JVM and Kafka's start scripts
     "KAFKA_HEAP_OPTS",
     "KAFKA_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
@@ -33,7 +35,7 @@ SKIPPED = {
     "KAFKA_URL",
     "KAFKA_CLASSPATH",
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
-    # the images' own
+    # The images' own scripts
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_SKIP_KRAFT_STORAGE_INIT",
     "KAFKA_INITIAL_CONTROLLERS",
@@ -51,7 +53,7 @@ SKIPPED = {
     "KAFKA_CONTROLLER_USER",
     "KAFKA_CONTROLLER_PASSWORD",
 }
-"""KAFKA_* variables that are no settings."""
+"""KAFKA_* variables that are not settings."""
 
 SKIPPED_PREFIXES = (
     "KAFKA_LOG4J",
@@ -62,74 +64,81 @@ SKIPPED_PREFIXES = (
     "KAFKA_CONNECT_",
     "KAFKA_UI_",
 )
-"""How the names of more of them begin."""
+"""Prefixes of further variables that are not settings."""
 
 _PREFIXES = ("KAFKA_CFG_", "KAFKA_")
 
 
-def server_properties(environ: Mapping[str, str]) -> tuple[list[Line], list[str]]:
-    """The lines of the file, and the variables that are no settings. Raises: ConfigError, StartError."""
-    given, sources = with_contents(environ)
-    image_variables.refuse_commands(given)
-    copies, skipped = _copies(given)
-    secrets = key_store_variables.of_secrets(given)
+def server_properties(
+    environ: Mapping[str, str], files: FileView = HOST_FILES
+) -> tuple[list[Line], list[str]]:
+    """Return the lines of the server.properties, and the names of the skipped variables.
+
+    Raises: ConfigError, StartError.
+    """
+    variables, sources = _read_file_variables(environ, files)
+    image_variables.reject_commands(variables)
+    direct, skipped = _direct_settings(variables)
+    secrets = key_store_variables.of_secrets(variables, files)
     lines = [
-        *image_variables.lines_of(given),
-        *key_store_variables.of_bitnami(given),
-        *login_variables.lines_of(given),
-        *(copies + secrets if key_store_variables.come_last(given) else secrets + copies),
+        *image_variables.derived_settings(variables),
+        *key_store_variables.of_bitnami(variables, files),
+        *login_variables.lines_of(variables, files),
+        *(direct + secrets if key_store_variables.come_last(variables) else secrets + direct),
     ]
     return [line._replace(variable=sources.get(line.variable, line.variable)) for line in lines], skipped
 
 
-def with_contents(environ: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """The variables, with what stands in the file that a KAFKA_..._FILE names, and which of them came so: name -> variable.
+def _read_file_variables(
+    environ: Mapping[str, str], files: FileView
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Replace each KAFKA_X_FILE by KAFKA_X with the file's content.
 
-    Others than settings are left: a program beside the broker may have its KAFKA_SSL_CA_FILE. Raises: StartError.
+    Only variables that the broker reads are replaced: KAFKA_SSL_CA_FILE may belong to another program.
+
+    Returns: the variables, and a map from each replaced KAFKA_X to its KAFKA_X_FILE. Raises: StartError.
     """
-    given, sources = dict(environ), {}
+    variables, sources = dict(environ), {}
     for variable, path in environ.items():
         name = variable.removesuffix("_FILE")
-        if name == variable or not variable.startswith("KAFKA_") or is_taken(variable):
+        if name == variable or not variable.startswith("KAFKA_") or _has_own_reader(variable):
             continue
         setting = setting_name(name)
-        if base_setting(setting_name(variable) or "") is not None:  # its value is a path
+        if base_setting(setting_name(variable) or "") is not None:  # a setting whose name ends in ".file"
             continue
-        if name == "KAFKA_OPTS" or is_taken(name) or (setting and base_setting(setting) is not None):
-            from pykbroker.text.files import read_text  # rare, so it is imported here
-
-            del given[variable]
-            given[name], sources[name] = read_text(path, variable).strip(), variable
-    return given, sources
+        if name == "KAFKA_OPTS" or _has_own_reader(name) or (setting and base_setting(setting) is not None):
+            del variables[variable]
+            variables[name], sources[name] = files.read_text(path, variable).strip(), variable
+    return variables, sources
 
 
-def _copies(given: Mapping[str, str]) -> tuple[list[Line], list[str]]:
-    """The settings that variables name, and the variables that are none."""
-    spelt = {name.lower(): name for name in BROKER if not name.islower()}
+def _direct_settings(variables: Mapping[str, str]) -> tuple[list[Line], list[str]]:
+    """Return the settings that variables name directly, and the names of the skipped variables."""
+    mixed_case = {name.lower(): name for name in BROKER if not name.islower()}
     lines, skipped = [], []
-    for variable in sorted(given):
-        if variable.startswith("KAFKA_") and not is_taken(variable):
+    for variable in sorted(variables):
+        if variable.startswith("KAFKA_") and not _has_own_reader(variable):
             name = setting_name(variable)
             if name is None:
                 skipped.append(variable)
             else:
-                lines.append(copied(spelt.get(name, name), given[variable], variable))
+                lines.append(copied(mixed_case.get(name, name), variables[variable], variable))
     return lines, skipped
 
 
-def is_taken(variable: str) -> bool:
-    """Whether something else is made of it than a setting of its name."""
+def _has_own_reader(variable: str) -> bool:
+    """Return whether another module translates this variable, so that its name is not a setting's name."""
     return (
-        variable in image_variables.TAKEN
+        variable in image_variables.VARIABLES
         or variable in login_variables.TAKEN
         or key_store_variables.is_taken(variable)
     )
 
 
 def setting_name(variable: str) -> str | None:
-    """The setting that an environment variable names; None for one that is no setting."""
-    if variable in image_variables.OLD_NAMES:
-        return image_variables.OLD_NAMES[variable]
+    """Return the name of the setting that an environment variable sets, or None if it is not a setting."""
+    if variable in image_variables.BITNAMI_ALIASES:
+        return image_variables.BITNAMI_ALIASES[variable]
     if variable in SKIPPED or variable.startswith(SKIPPED_PREFIXES):
         return None
     for prefix in _PREFIXES:
@@ -139,5 +148,5 @@ def setting_name(variable: str) -> str | None:
 
 
 def _dotted(name: str) -> str:
-    """Runs of underscores replaced: three at a time first, as the images' scripts do."""
+    """Replace runs of underscores, the longest first, as the images' scripts do."""
     return name.replace("___", "-").replace("__", "\0").replace("_", ".").replace("\0", "_")

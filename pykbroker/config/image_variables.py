@@ -1,15 +1,15 @@
-"""What the start scripts of Kafka's images make of their variables, beyond the names of settings (config/environ.py).
+"""Settings that the start scripts of Kafka's images derive from variables that do not name a setting (see environ.py).
 
-| variables | image | here |
+| input | image | derived setting |
 |---|---|---|
 | CLUSTER_ID, KAFKA_CLUSTER_ID, KAFKA_KRAFT_CLUSTER_ID | all (KRaft) | pykbroker.cluster.id |
 | KAFKA_ADVERTISED_HOST_NAME, KAFKA_ADVERTISED_PORT, KAFKA_PORT | wurstmeister | advertised.listeners and listeners |
 | KAFKA_CREATE_TOPICS | wurstmeister | pykbroker.create.topics |
 | KAFKA_ADVERTISED_LISTENERS without KAFKA_LISTENERS | apache/kafka, Confluent | listeners, with the same names and ports |
-| neither of the two, in a container | Bitnami | port 9092 of all addresses, since nobody else is at home there |
-| a volume where an image has its logs, without KAFKA_LOG_DIRS | all | log.dirs |
+| neither of these two, in a container | Bitnami | listeners: port 9092 on all of the container's interfaces |
+| a volume at an image's data directory, without KAFKA_LOG_DIRS | all | log.dirs |
 
-A service of Kubernetes that is called "kafka" injects a KAFKA_PORT too, which is a URL.
+Kubernetes also injects KAFKA_PORT for a service named "kafka". That value is a URL, and is ignored.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from pykbroker.text.words import unquoted
 
 CLUSTER_IDS = ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID")
 
-TAKEN = {
+VARIABLES = {
     *CLUSTER_IDS,
     "KAFKA_BROKER_ID_COMMAND",
     "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND",
@@ -36,15 +36,15 @@ TAKEN = {
     "KAFKA_CREATE_TOPICS",
     "KAFKA_CREATE_TOPICS_SEPARATOR",
 }
-"""Variables that are no settings, and are not passed over."""
+"""The variables that this module reads."""
 
-OLD_NAMES = {
+BITNAMI_ALIASES = {
     "KAFKA_LOGS_DIRS": "log.dirs",
     "KAFKA_SEGMENT_BYTES": "log.segment.bytes",
     "KAFKA_MAX_MESSAGE_BYTES": "message.max.bytes",
     "KAFKA_ZOOKEEPER_CONNECT_TIMEOUT_MS": "zookeeper.connection.timeout.ms",
 }
-"""Variables of Bitnami's that are called otherwise than their settings."""
+"""Bitnami variables whose names differ from those of their settings."""
 
 VOLUMES = {
     "/bitnami/kafka": "/bitnami/kafka/data",
@@ -52,7 +52,7 @@ VOLUMES = {
     "/var/lib/kafka/data": "/var/lib/kafka/data",
     "/kafka": "/kafka/kafka-logs",
 }
-"""Where compose files mount what is to be kept -> where the image has its logs there."""
+"""The usual mount points of a data volume, each with the image's log directory in it."""
 
 COMMANDS = {
     "BROKER_ID_COMMAND": "KAFKA_BROKER_ID",
@@ -60,76 +60,83 @@ COMMANDS = {
     "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND": "KAFKA_CONTROLLER_QUORUM_VOTERS",
     "KAFKA_NODE_ID_COMMAND": "KAFKA_NODE_ID",
 }
-"""Variables whose output an image takes (Bitnami, wurstmeister) -> what has to be given here."""
+"""Variables that the Bitnami and wurstmeister images run as shell commands, each with the variable that it computes."""
 
 LOOPBACK = ("localhost", "127.0.0.1", "::1")
-USUAL_PORT = "9092"
+DEFAULT_PORT = "9092"
 
 
-def lines_of(given: Mapping[str, str]) -> list[Line]:
-    """Raises: ConfigError."""
+def derived_settings(variables: Mapping[str, str]) -> list[Line]:
+    """Return the settings that follow from `VARIABLES` and KAFKA_PORT. Raises: ConfigError."""
 
-    def told(variable: str) -> str:
-        return unquoted(given.get(variable, ""))  # `docker run --env-file` keeps quotes
+    def value(variable: str) -> str:
+        return unquoted(variables.get(variable, ""))  # `docker run --env-file` keeps quotes
 
-    found = []
-    port = told("KAFKA_PORT")
+    lines = []
+    port = value("KAFKA_PORT")
     if port.isdecimal():
-        found.append(meant("listeners", f"PLAINTEXT://:{port}", "KAFKA_PORT"))
-    host = told("KAFKA_ADVERTISED_HOST_NAME")
+        lines.append(meant("listeners", f"PLAINTEXT://:{port}", "KAFKA_PORT"))
+    host = value("KAFKA_ADVERTISED_HOST_NAME")
     if host:
-        at = told("KAFKA_ADVERTISED_PORT") or (port if port.isdecimal() else USUAL_PORT)
-        found.append(meant("advertised.listeners", f"PLAINTEXT://{host}:{at}", "KAFKA_ADVERTISED_HOST_NAME"))
-    if told("KAFKA_CREATE_TOPICS"):
-        separators = re.escape(told("KAFKA_CREATE_TOPICS_SEPARATOR"))
-        topics = [each for each in re.split(rf"[,\s{separators}]+", told("KAFKA_CREATE_TOPICS")) if each]
-        for each in topics:
-            if ":" not in each:
-                fix = f"{each!r} is not NAME:PARTITIONS:REPLICAS, such as orders:3:1"
+        port = value("KAFKA_ADVERTISED_PORT") or (port if port.isdecimal() else DEFAULT_PORT)
+        lines.append(
+            meant("advertised.listeners", f"PLAINTEXT://{host}:{port}", "KAFKA_ADVERTISED_HOST_NAME")
+        )
+    if value("KAFKA_CREATE_TOPICS"):
+        separators = re.escape(value("KAFKA_CREATE_TOPICS_SEPARATOR"))
+        topics = [each for each in re.split(rf"[,\s{separators}]+", value("KAFKA_CREATE_TOPICS")) if each]
+        for topic in topics:
+            if ":" not in topic:
+                fix = f"{topic!r} is not NAME:PARTITIONS:REPLICAS, such as orders:3:1"
                 raise ConfigError("KAFKA_CREATE_TOPICS", ",".join(topics), fix)
-        found.append(meant("pykbroker.create.topics", ",".join(topics), "KAFKA_CREATE_TOPICS"))
-    found += [meant("pykbroker.cluster.id", told(name), name) for name in CLUSTER_IDS if told(name)]
-    return found
+        lines.append(meant("pykbroker.create.topics", ",".join(topics), "KAFKA_CREATE_TOPICS"))
+    lines += [meant("pykbroker.cluster.id", value(name), name) for name in CLUSTER_IDS if value(name)]
+    return lines
 
 
-def refuse_commands(given: Mapping[str, str]) -> None:
-    """Without its output, nodes would take each other's place. Raises: ConfigError."""
-    for variable, needed in COMMANDS.items():
-        if given.get(variable) and not given.get(needed) and not given.get(needed.replace("_", "_CFG_", 1)):
-            raise ConfigError(
-                variable, given[variable], f"no command of a variable is run here; give {needed}"
-            )
+def reject_commands(variables: Mapping[str, str]) -> None:
+    """Reject a variable that must be run as a command: ignoring it would give all nodes the same ID. Raises: ConfigError."""
+    for variable, result in COMMANDS.items():
+        has_result = variables.get(result) or variables.get(result.replace("_", "_CFG_", 1))
+        if variables.get(variable) and not has_result:
+            fix = f"pykbroker does not run commands from environment variables; set {result}"
+            raise ConfigError(variable, variables[variable], fix)
 
 
-def fallbacks_of(
-    values: Mapping[str, str], variables: Mapping[str, str], environ: Mapping[str, str]
+def image_defaults(
+    values: Mapping[str, str], origins: Mapping[str, str], environ: Mapping[str, str]
 ) -> list[Line]:
-    """What the images do where a compose file does not say it. values, variables: of the settings in it."""
-    in_a_container = is_a_container(environ)
+    """Return the images' defaults for listeners and log.dirs.
+
+    values: the settings read from `environ`. origins: the variable that each of them came from.
+    """
+    in_container = is_a_container(environ)
     advertised = "advertised.listeners"
-    found = []
-    with suppress(ConfigError):  # it is told when advertised.listeners themselves are read
-        follows = listeners_of(values.get(advertised), in_a_container)
-        if follows is not None:
-            found.append(meant("listeners", follows, variables.get(advertised, "a container's default")))
-    volume = next(filter(os.path.isdir, VOLUMES), None) if in_a_container else None
+    lines = []
+    with suppress(ConfigError):  # reported later, when advertised.listeners itself is checked
+        listeners = default_listeners(values.get(advertised), in_container)
+        if listeners is not None:
+            lines.append(meant("listeners", listeners, origins.get(advertised, "a container's default")))
+    volume = next(filter(os.path.isdir, VOLUMES), None) if in_container else None
     if volume is not None:
-        found.append(meant("log.dirs", VOLUMES[volume], f"the volume {volume}"))
-    return found
+        lines.append(meant("log.dirs", VOLUMES[volume], f"the volume {volume}"))
+    return lines
 
 
-def listeners_of(advertised: str | None, in_a_container: bool) -> str | None:
-    """What to listen on, where a compose file does not say it; None: nothing follows.
+def default_listeners(advertised: str | None, in_container: bool) -> str | None:
+    """Derive `listeners` from `advertised.listeners`; return None if the broker's own default applies.
 
-    Behind a container's published port clients come to all addresses, also those that are told localhost. Elsewhere what is
-    for this machine is for this machine alone. Raises: ConfigError.
+    A container must listen on all interfaces, because connections to a published port do not arrive on its loopback
+    interface. Outside a container, a listener that is advertised as localhost binds to localhost only.
+
+    Raises: ConfigError.
     """
     if not advertised:
-        return f"PLAINTEXT://:{USUAL_PORT}" if in_a_container else None
+        return f"PLAINTEXT://:{DEFAULT_PORT}" if in_container else None
     return ",".join(
         str(
             ListenerAddress(
-                each.name, each.host if each.host in LOOPBACK and not in_a_container else "", each.port
+                each.name, each.host if each.host in LOOPBACK and not in_container else "", each.port
             )
         )
         for each in parse_listeners("advertised.listeners", advertised)

@@ -14,6 +14,7 @@ import os
 import re
 from collections.abc import Mapping
 
+from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.written_lines import Line, copied, meant
 from pykbroker.errors import ConfigError
 from pykbroker.text.words import unquoted
@@ -99,11 +100,10 @@ def come_last(given: Mapping[str, str]) -> bool:
     return "SSL://" in given.get("KAFKA_ADVERTISED_LISTENERS", "")
 
 
-def of_secrets(given: Mapping[str, str]) -> list[Line]:
+def of_secrets(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
     """Nothing without a listener with TLS: then the scripts do not look. Raises: ConfigError, StartError."""
     if OF_SECRETS.keys().isdisjoint(given) or not has_tls(given):
         return []
-    from pykbroker.text.files import read_text  # few have them
 
     wants_certificates = unquoted(given.get("KAFKA_SSL_CLIENT_AUTH", "none")) != "none"
     found = []
@@ -111,22 +111,22 @@ def of_secrets(given: Mapping[str, str]) -> list[Line]:
         file = unquoted(given.get(variable, ""))
         path = os.path.join(SECRETS, file)
         may_lack = "TRUSTSTORE" in variable and not wants_certificates
-        if not file or (may_lack and not os.path.exists(path)):
+        if not file or (may_lack and not files.exists(path)):
             continue
-        if not os.path.exists(path):
+        if not files.exists(path):
             raise ConfigError(variable, file, f"there is no {path}; mount the file there, or give {name}")
         if name.endswith(".location"):
             found.append(meant(name, path, variable))
         else:
-            found.append(copied(name, read_text(path, variable).strip(), variable))
+            found.append(copied(name, files.read_text(path, variable).strip(), variable))
     return found
 
 
-def of_bitnami(given: Mapping[str, str]) -> list[Line]:
+def of_bitnami(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
     """Raises: StartError."""
     if not any(variable.startswith(BITNAMI) for variable in given):
         return []
-    found = mounted_stores(given)
+    found = mounted_stores(given, files)
     for variable, names in OF_BITNAMI.items():
         if given.get(variable):
             found += [copied(name, given[variable], variable) for name in names]
@@ -165,16 +165,14 @@ def own_stores(given: Mapping[str, str]) -> set[str]:
     return {each for each in stores for part in PARTS if f"KAFKA_SSL_{each}_{part}" in names}
 
 
-def mounted_stores(given: Mapping[str, str]) -> list[Line]:
+def mounted_stores(given: Mapping[str, str], files: FileView) -> list[Line]:
     """What is where Bitnami's image looks for it, unless a variable names another one. Raises: StartError."""
-    from pykbroker.text.files import read_text  # few have them
-
     found = []
     for file, name in MOUNTED.items():
-        path = next(filter(os.path.isfile, (os.path.join(place, file) for place in PLACES)), None)
+        path = next(filter(files.is_file, (os.path.join(place, file) for place in PLACES)), None)
         store = "KEYSTORE" if "keystore" in file else "TRUSTSTORE"
         if path is None or (file.startswith("kafka.") and store in own_stores(given)):
             continue
-        value = path if name.endswith("location") else read_text(path, file).strip()
+        value = path if name.endswith("location") else files.read_text(path, file).strip()
         found.append(meant(name, value, path))
     return found

@@ -17,9 +17,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config import paths as data_paths
-from pykbroker.config.authorizer import authorizer_of
+from pykbroker.config.authorizer import authorizer_of, missing_authorizer_warnings
 from pykbroker.config.broker import BROKER, LISTENER_PREFIX, BrokerConfig, base_setting
 from pykbroker.config.described import Source
+from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.given import by_kafkas_names, is_provided, value_of
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
 from pykbroker.config.paths import DataPaths
@@ -68,26 +69,28 @@ def load(
     environ: Mapping[str, str] | None = None,
     sets: Sequence[str] = (),
     options: Options | None = None,
+    files: FileView = HOST_FILES,
 ) -> LoadedSettings:
     """The settings, the data directories, and what is to be told at start.
 
     file: path of a server.properties. environ: the process's environment. sets: "name=value" each.
+    files: where `file` and the files that the settings name are read.
     Raises: ConfigError, StartError.
     """
     options = options or Options()
     if file is None and environ is not None:
-        file = next(filter(os.path.isfile, MOUNTED_FILES), None)
+        file = next(filter(files.is_file, MOUNTED_FILES), None)
         if file == MOUNTED_FILES[-1]:
             environ = {}
-    fallbacks, from_environ, skipped = environ_layers(environ or {})
-    layers = [fallbacks, file_layer(file), from_environ, sets_layer(sets), options_layer(options)]
+    fallbacks, from_environ, skipped = environ_layers(environ or {}, files)
+    layers = [fallbacks, file_layer(file, files), from_environ, sets_layer(sets), options_layer(options)]
     merged = merge(layers)
     with told_from(merged.origins):
         values = merged.values
         if values.get("config.providers"):
             from pykbroker.config.config_providers import resolved  # few have them
 
-            values = resolved(values, environ or {})
+            values = resolved(values, environ or {}, files)
         for name in [name for name, value in merged.values.items() if is_provided(value)]:
             origin = merged.origins.get(name, name)
             values[name] = value_of(name, values[name], origin, is_filled=True)
@@ -97,7 +100,11 @@ def load(
             values = place(values, merged.origins)
         config = checked(values, merged.origins)
         notes = collect(values, merged.origins, skipped, unopened_of(config))
-        warnings = *notes.warnings, *unasked(values, merged.origins, listeners_of(config))
+        warnings = (
+            *notes.warnings,
+            *unasked(values, merged.origins, listeners_of(config)),
+            *missing_authorizer_warnings(values),
+        )
         notes = notes._replace(lines=(*notes.lines, *overruled(layers)), warnings=warnings)
         return LoadedSettings(config, paths_of(config, options), notes, merged.origins)
 
@@ -105,14 +112,13 @@ def load(
 # --- layers ------------------------------------------------------------------------------------------------------
 
 
-def file_layer(path: str | None) -> Layer:
+def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
     """The settings of a file. Raises: StartError when it cannot be read or parsed."""
     if path is None:
         return Layer({}, {})
     from pykbroker.config.properties import parse_properties  # only who has a file pays for it
-    from pykbroker.text.files import read_text
 
-    text = read_text(path, "--config", "latin-1")  # as Java reads it
+    text = files.read_text(path, "--config", "latin-1")  # as Java reads it
     try:
         given = by_kafkas_names(parse_properties(text))
     except ValueError as error:
@@ -121,7 +127,9 @@ def file_layer(path: str | None) -> Layer:
     return Layer(values, dict.fromkeys(values, path))
 
 
-def environ_layers(environ: Mapping[str, str]) -> tuple[Layer, Layer, list[str]]:
+def environ_layers(
+    environ: Mapping[str, str], files: FileView = HOST_FILES
+) -> tuple[Layer, Layer, list[str]]:
     """What holds where nobody says anything else, the settings of an environment, and the KAFKA_* variables that are none.
 
     Raises: ConfigError, StartError.
@@ -132,11 +140,11 @@ def environ_layers(environ: Mapping[str, str]) -> tuple[Layer, Layer, list[str]]
     from pykbroker.config.environ import server_properties
     from pykbroker.config.login_variables import JAAS_FILES
 
-    lines, skipped = server_properties(environ)
+    lines, skipped = server_properties(environ, files)
     found = written_layer(lines)
     fallbacks = []
     if any(name in BROKER for name in found.values):
-        fallbacks = image_variables.fallbacks_of(*found, environ)
+        fallbacks = image_variables.image_defaults(*found, environ)
     # Kafka looks into a JAAS file for what its settings do not say.
     in_jaas_file = [
         line for line in lines if line.variable in JAAS_FILES and found.origins[line.name] == line.variable

@@ -7,13 +7,12 @@ and KAFKA_INTER_BROKER_PASSWORD are how this broker logs in at others, and one m
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Mapping
 
+from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.written_lines import Line, meant
 from pykbroker.errors import ConfigError
-from pykbroker.text.paths import path_of
 from pykbroker.text.words import unquoted
 
 JAAS = "sasl.jaas.config"
@@ -42,19 +41,19 @@ TAKEN = {USERS, PASSWORDS, OWN_USER, OWN_PASSWORD, *FORMER.values()}
 """Variables that are no settings, and are not passed over."""
 
 
-def lines_of(given: Mapping[str, str]) -> list[Line]:
+def lines_of(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
     """Raises: ConfigError."""
     found = of_users(given)
-    mounted = next(filter(os.path.isfile, MOUNTED), None)
+    mounted = next(filter(files.is_file, MOUNTED), None)
     options = {name: given[name] for name in JAVA_OPTIONS if JAAS_OPTION in given.get(name, "")}
     if not options and mounted is not None:
         options = {mounted: f"{JAAS_OPTION}={mounted}"}
     for variable, text in options.items():
-        found |= {name: (value, variable) for name, (value, _) in of_jaas_file(text).items()}
+        found |= {name: (value, variable) for name, (value, _) in of_jaas_file(text, files).items()}
     return [meant(name, value, variable) for name, (value, variable) in found.items()]
 
 
-def of_jaas_file(java_options: str) -> dict[str, tuple[str, str]]:
+def of_jaas_file(java_options: str, files: FileView) -> dict[str, tuple[str, str]]:
     """The settings that the file of a Java option has for brokers.
 
     One that cannot be read is an error only where somebody needs it: the variable may have come along from another machine.
@@ -68,8 +67,7 @@ def of_jaas_file(java_options: str) -> dict[str, tuple[str, str]]:
 
     path = unquoted(named[1])
     try:
-        with open(path_of(path), "rb") as file:
-            sections = parse_sections(text_of(file.read(), "latin-1"))
+        sections = parse_sections(text_of(files.read_bytes(path), "latin-1"))
     except OSError as error:
         return {JAAS: (f"{UNREAD}{path}{UNREAD}{error.strerror}", "KAFKA_OPTS")}
     except ValueError as error:

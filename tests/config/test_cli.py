@@ -156,8 +156,8 @@ def test_serve_does_not_import_click() -> None:
             ["--set", "authorizer.class.name=com.example.Mine"],
             {},
             78,
-            "pykbroker: authorizer.class.name=com.example.Mine: it names a Java class, which this broker cannot load and so"
-            " cannot obey; give org.apache.kafka.metadata.authorizer.StandardAuthorizer, whose ACLs are served here",
+            "pykbroker: authorizer.class.name=com.example.Mine: pykbroker cannot load Java classes;"
+            " use org.apache.kafka.metadata.authorizer.StandardAuthorizer, whose ACLs it supports",
         ),
         (
             ["--config", "missing.properties"],
@@ -253,7 +253,7 @@ def test_variables_are_printed_as_a_file(tmp_path: Path) -> None:
     assert (printed.returncode, printed.stderr) == (0, "")
     assert "# KAFKA_NUM_PARTITIONS\nnum.partitions=3\n" in printed.stdout
     assert "ssl.key.password=[hidden]\n" in printed.stdout
-    assert printed.stdout.endswith("# no settings: KAFKA_HEAP_OPTS\n")
+    assert printed.stdout.endswith("# not settings: KAFKA_HEAP_OPTS\n")
     file = tmp_path / "server.properties"
     file.write_text(run("settings", "--from-environment", "--show-passwords", cwd=tmp_path, **environ).stdout)
     given = load(str(file)).config.given

@@ -8,7 +8,7 @@ import pytest
 
 from pykbroker.cli.serve import tell_of_loopback
 from pykbroker.config import image_variables, loading
-from pykbroker.config.image_variables import listeners_of
+from pykbroker.config.image_variables import default_listeners
 from pykbroker.config.loading import load
 from pykbroker.errors import ConfigError, StartError
 
@@ -37,14 +37,14 @@ def test_listeners_follow_from_the_advertised_ones() -> None:
 
 def test_what_is_for_this_machine_is_for_it_alone_outside_of_a_container() -> None:
     advertised = "A://broker:1,B://localhost:2"
-    assert listeners_of(advertised, in_a_container=False) == "A://:1,B://localhost:2"
+    assert default_listeners(advertised, in_container=False) == "A://:1,B://localhost:2"
 
 
 def test_a_container_without_listeners_is_reached_from_outside() -> None:
     """Two variables are all that Bitnami's example has."""
     bitnami = {"ALLOW_PLAINTEXT_LISTENER": "yes", "KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2181"}
     assert given(**bitnami, container="docker")["listeners"] == "PLAINTEXT://:9092"
-    assert listeners_of(None, in_a_container=False) is None
+    assert default_listeners(None, in_container=False) is None
 
 
 def test_host_and_port_of_the_oldest_image() -> None:
@@ -128,7 +128,7 @@ def test_logs_lie_on_the_volume_of_an_image(tmp_path: Path, monkeypatch: pytest.
 
 def test_an_id_that_a_command_would_tell_has_to_be_given() -> None:
     environ = {"KAFKA_NODE_ID_COMMAND": "hostname | cut -d- -f2"}
-    with pytest.raises(ConfigError, match=r"KAFKA_NODE_ID_COMMAND=.* give KAFKA_NODE_ID"):
+    with pytest.raises(ConfigError, match=r"KAFKA_NODE_ID_COMMAND=.* set KAFKA_NODE_ID"):
         given(**environ)
     assert given(**environ, KAFKA_CFG_NODE_ID="3")["node.id"] == "3"
 

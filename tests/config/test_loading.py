@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.config import kafkas_classes
-from pykbroker.config.authorizer import SERVED, authorizer_of
+from pykbroker.config.authorizer import SUPPORTED_CLASSES, authorizer_of
 from pykbroker.config.broker import BROKER, BrokerConfig
 from pykbroker.config.described import Source
 from pykbroker.config.listeners import ListenerAddress
@@ -186,7 +186,6 @@ def test_kafkas_default_asks_for_nothing(name: str) -> None:
         "sasl.oauthbearer.jwt.retriever.class="
         "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever",
         "authorizer.zookeeper.url=other:2181",
-        "allow.everyone.if.no.acl.found=false",
     ],
 )
 def test_other_ways_to_ask_for_protection(setting: str) -> None:
@@ -226,7 +225,16 @@ def test_super_users_without_an_authorizer_have_all_rights_as_everybody_has() ->
     assert found.notes.lines == ("everybody may do what super.users may: there is no authorizer.class.name",)
 
 
-@pytest.mark.parametrize("name", SERVED)
+def test_deny_by_default_without_an_authorizer_starts_with_a_warning() -> None:
+    found = loaded("allow.everyone.if.no.acl.found=false")
+    assert authorizer_of(found.config) is None
+    (warning,) = found.notes.warnings
+    assert "every client may do everything; set authorizer.class.name=" in warning
+    assert loaded("allow.everyone.if.no.acl.found=true").notes.warnings == ()
+    assert "true or false" in refused("allow.everyone.if.no.acl.found=maybe").fix
+
+
+@pytest.mark.parametrize("name", SUPPORTED_CLASSES)
 def test_an_authorizer_and_its_own_settings(name: str) -> None:
     given = f"authorizer.class.name={name}"
     assert authorizer_of(loaded(given).config) == (frozenset(), False)

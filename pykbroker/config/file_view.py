@@ -1,0 +1,35 @@
+"""Access to the files that settings refer to, such as JAAS files and password files."""
+
+from __future__ import annotations
+
+import os
+
+from pykbroker.text.paths import path_of
+
+
+class FileView:
+    """The files of this machine. `pykbroker run --compose` substitutes the files that a container would see."""
+
+    def exists(self, path: str) -> bool:
+        return os.path.exists(path)
+
+    def is_file(self, path: str) -> bool:
+        return os.path.isfile(path)
+
+    def real_path(self, path: str) -> str:
+        """Return the absolute path without symbolic links and `..` components."""
+        return os.path.realpath(path)
+
+    def read_bytes(self, path: str) -> bytes:
+        """Return the content of a file. Raises: OSError, ValueError."""
+        with open(path_of(path), "rb") as file:
+            return file.read()
+
+    def read_text(self, path: str, named_by: str, code_page: str | None = None) -> str:
+        """Return the text of a file; see `pykbroker.text.files.read_text`. Raises: StartError."""
+        from pykbroker.text.files import read_text  # most brokers start without reading a file
+
+        return read_text(path, named_by, code_page)
+
+
+HOST_FILES = FileView()
