@@ -27,7 +27,11 @@ if (on_interrupt := signal.getsignal(signal.SIGINT)) is signal.default_int_handl
     with suppress(ValueError):  # a program imports this in another thread
         signal.signal(signal.SIGINT, signal.SIG_DFL)
 
-from pykbroker.cli.serve import INTERRUPTED, exit_code_of, read_serve, serve
+from pykbroker.name_clashes import prefer_own_packages
+
+prefer_own_packages()
+
+from pykbroker.cli.serve import INTERRUPTED, exit_code_of, read_serve, serve  # noqa: E402
 
 if on_interrupt is signal.default_int_handler:
     with suppress(ValueError):

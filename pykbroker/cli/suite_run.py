@@ -165,6 +165,11 @@ def require_libraries(clients: str | None) -> None:
         from pykbroker.machine.installing import to_add
 
         raise Failed(f"--clients {clients} needs more: {to_add(missing)}", ExitCode.UNAVAILABLE)
+    if "confluent-kafka" in needed:
+        from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
+
+        if not is_at_least(CONSUMER_PROTOCOL_SINCE):
+            raise Failed(upgrade_hint(f"--clients {clients}", CONSUMER_PROTOCOL_SINCE), ExitCode.UNAVAILABLE)
 
 
 def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka import KafkaError, KafkaException, libversion
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, note, refusal
@@ -29,6 +29,23 @@ IN_PLAIN_WORDS = {
 
 QUIET = "0"
 """librdkafka's own log tells of each connection."""
+
+CONSUMER_PROTOCOL_SINCE = (2, 12)
+"""The first release in which the consumer group protocol of KIP-848 is generally available."""
+
+
+def is_at_least(release: tuple[int, int]) -> bool:
+    """Return whether the installed librdkafka is this release or a later one. A project may pin an old one."""
+    return libversion()[1] >= release[0] << 24 | release[1] << 16
+
+
+def upgrade_hint(feature: str, release: tuple[int, int]) -> str:
+    """Say which release of confluent-kafka a feature needs, and how to install it."""
+    from pykbroker.machine.installing import to_add
+
+    needed = f"{release[0]}.{release[1]}"
+    fix = to_add([f"confluent-kafka>={needed}"])
+    return f"{feature} needs confluent-kafka {needed} or later, and {libversion()[0]} is installed: {fix}"
 
 
 class Outage:
@@ -55,6 +72,10 @@ class Outage:
 
 def made(make: Callable[[dict[str, Any]], Any], settings: dict[str, Any]) -> Any:
     """A client of librdkafka's. Raises: Failed, where it does not take a value."""
+    if not is_at_least(CONSUMER_PROTOCOL_SINCE):
+        settings = dict(settings)
+        if settings.pop("group.protocol", "classic").lower() != "classic":
+            raise Failed(upgrade_hint("group.protocol=consumer", CONSUMER_PROTOCOL_SINCE), exit_code=2)
     try:
         return make(settings)
     except KafkaException as error:

@@ -27,7 +27,14 @@ from pykbroker.client import Place
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.failure import Failed, note
 from pykbroker.client.group_requests import ask_coordinator
-from pykbroker.client.librdkafka import Outage, made, require_passing, settings_for_library
+from pykbroker.client.librdkafka import (
+    CONSUMER_PROTOCOL_SINCE,
+    Outage,
+    is_at_least,
+    made,
+    require_passing,
+    settings_for_library,
+)
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.standard_streams import has_reader
 from pykbroker.text.java_patterns import compiled
@@ -369,7 +376,7 @@ def way_of_sharing(cluster: Cluster, group: str, own: Mapping[str, str], is_brie
 
 
 def knows_new_protocol(cluster: Cluster) -> bool:
-    if not cluster.serves(ApiVersionsRequest, (3, 3)):
+    if not is_at_least(CONSUMER_PROTOCOL_SINCE) or not cluster.serves(ApiVersionsRequest, (3, 3)):
         return False
     request = ApiVersionsRequest(client_software_name="pykbroker", client_software_version="1")
     levels = {

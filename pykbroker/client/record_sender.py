@@ -17,7 +17,7 @@ from confluent_kafka import KafkaError, KafkaException, Producer
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed, note
-from pykbroker.client.librdkafka import Outage, failure_of, made, settings_for_library
+from pykbroker.client.librdkafka import Outage, failure_of, made, settings_for_library, upgrade_hint
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import counted
 
@@ -32,6 +32,8 @@ LAST_CHANCE_MS = 5000  # for what waits when somebody presses Ctrl-C
 SILENT_MS = 5000  # before somebody is told that a broker answers, and takes nothing
 MOST_TOLD = 10
 ANY_PARTITION = -1
+SAME_BATCH_AS_INVALID = getattr(KafkaError, "_INVALID_DIFFERENT_RECORD", None)
+"""The error of a valid record that was rejected with its batch. Before 2.4, librdkafka reports INVALID_RECORD instead."""
 
 FOR_WHAT_IT_IS = (
     KafkaError.MSG_SIZE_TOO_LARGE,
@@ -83,7 +85,7 @@ class RecordSender:
                 self._moved_ms = self._clock.monotonic_ms()
                 if self._outage.is_on:
                     self._outage.end()
-            elif error.code() == KafkaError._INVALID_DIFFERENT_RECORD:
+            elif error.code() == SAME_BATCH_AS_INVALID:
                 self._again.append((number, record, partition))  # another one in its batch was refused
             else:
                 self._refuse(number, error)
@@ -134,6 +136,12 @@ class RecordSender:
             self._failure = self._failure or failure
         elif self.refused <= MOST_TOLD:
             note(str(failure))
+            if (
+                self.refused == 1
+                and SAME_BATCH_AS_INVALID is None
+                and error.code() == KafkaError.INVALID_RECORD
+            ):
+                note(upgrade_hint("Resending the valid records of a rejected batch", (2, 4)))
 
     def _require_sense(self) -> None:
         if self._failure is not None:

@@ -1,6 +1,6 @@
-"""Kafka in people's tests: docs/testing.md.
+"""Kafka brokers for tests; see docs/testing.md.
 
-What is heavy is imported when its name is first used: pytest loads this package in every project that has pykbroker.
+The classes are imported on first use, because pytest loads this package in every project that has pykbroker installed.
 """
 
 from __future__ import annotations
@@ -8,6 +8,8 @@ from __future__ import annotations
 import gc
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
+
+from pykbroker.name_clashes import require_own_packages
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker as Broker
@@ -17,7 +19,7 @@ if TYPE_CHECKING:
     from pykbroker.testing.faults import Fault as Fault
     from pykbroker.testing.requests import Request as Request
 
-HOMES = {
+_MODULES = {
     "Broker": "broker",
     "Cluster": "cluster",
     "Fault": "faults",
@@ -28,12 +30,13 @@ HOMES = {
 
 
 def __getattr__(name: str) -> Any:
-    if name not in HOMES:
+    if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    require_own_packages()
     was_enabled = gc.isenabled()
-    gc.disable()  # imports make no garbage, and it would look for some in all that the tests have loaded
+    gc.disable()  # Imports create no garbage, and each collection would scan everything that the tests have loaded.
     try:
-        return getattr(import_module(f"{__name__}.{HOMES[name]}"), name)
+        return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
     finally:
         if was_enabled:
             gc.enable()

@@ -19,6 +19,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer
 
 from pykbroker.client import record_receiver
 from pykbroker.client.cluster import Cluster, PatientCluster
+from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
 from pykbroker.client.record_receiver import Alone, GroupReceiver, Received, Source, Wanted
 from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
@@ -137,6 +138,8 @@ def test_a_group_misses_nothing_between_two_runs(broker: Broker) -> None:
 @pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])
 @pytest.mark.parametrize("is_first", [True, False])
 def test_members_of_all_kinds_share_a_group(is_first: bool, strategy: str, broker: Broker) -> None:
+    if is_first and strategy != "range" and not is_at_least(CONSUMER_PROTOCOL_SINCE):
+        pytest.skip("only the consumer group protocol can be joined with any assignor")
     broker.create_topic("orders", 2)
     settings = {"group.id": "readers", "partition.assignment.strategy": strategy, "log_level": 0}
     other = Consumer(broker.client_settings() | settings)

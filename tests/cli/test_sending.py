@@ -8,6 +8,7 @@ from pykbroker.cli.kafka_scripts.kafka_console_producer import READ
 from pykbroker.cli.kafka_scripts.producer_lines import KafkasForm
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed
+from pykbroker.client.librdkafka import is_at_least
 from pykbroker.client.record_sender import Outgoing, RecordSender
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
@@ -25,6 +26,7 @@ def test_a_refused_line_holds_up_no_other(command: list[str], run: Run, broker: 
     assert "1 record not written, and 2 written" in done.err
 
 
+@pytest.mark.skipif(not is_at_least((2, 4)), reason="older clients fail the whole batch")
 def test_a_record_is_not_refused_for_another_one(run: Run, broker: Broker) -> None:
     """The broker refuses a batch as a whole."""
     broker.create_topic("orders", config={"cleanup.policy": "compact"})
