@@ -37,13 +37,14 @@ def run(
     ready_fd: int | None = None,
     zookeeper_listen: str | None = None,
     seat: Seat | None = None,
+    on_ready: Callable[[], None] = lambda: None,
 ) -> int:
     """Serve until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129). seat: as a `Broker` has it. Raises: StartError."""
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     while True:
         try:
-            return run_once(config, paths, ready_fd, zookeeper_listen, seat)
+            return run_once(config, paths, ready_fd, zookeeper_listen, seat, on_ready)
         except StartInterrupted as error:
             logger.warning("%s: it starts again", error)
 
@@ -54,6 +55,7 @@ def run_once(
     ready_fd: int | None,
     zookeeper_listen: str | None,
     seat: Seat | None,
+    on_ready: Callable[[], None],
 ) -> int:
     """Raises: StartError."""
     broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, seat=seat)
@@ -61,6 +63,7 @@ def run_once(
     def ready() -> None:
         settle_the_collector()
         announce(broker, paths, ready_fd)
+        on_ready()
         if config.is_set("advertised.listeners"):
             # Few brokers need it, and none to be ready.
             from pykbroker.server.net.unreachable_addresses import look_once

@@ -1,5 +1,5 @@
-# Other services reach the broker at kafka:9092, programs on this machine at localhost:9092. Each listener tells its clients the
-# address at which they come back. `pykbroker fault list --control localhost:9090`, or kafka:9090, shows its faults.
+# Other services reach the broker at kafka:9092, programs on this machine at localhost:9092. Each listener advertises the address
+# that its clients can reach. `pykbroker fault list --control localhost:9090`, or kafka:9090, lists the active faults.
 services:
   kafka:
     build: {context: ../.., dockerfile: docs/container/Dockerfile}
@@ -9,6 +9,6 @@ services:
       KAFKA_ADVERTISED_LISTENERS: SERVICES://kafka:9092,MACHINE://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: SERVICES:PLAINTEXT,MACHINE:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
-    healthcheck: # a connection to the console, which opens when the broker is ready, costs next to nothing
+    healthcheck: # the console opens its port when the broker is ready, and connecting to it is cheap
       test: [CMD, bash, -c, exec 3<>/dev/tcp/127.0.0.1/8092]
       interval: 2s

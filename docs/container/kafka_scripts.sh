@@ -1,6 +1,6 @@
 #!/bin/sh
-# Puts Kafka's scripts where health checks and commands in compose files look for them, and the start scripts of other images.
-# kafka_scripts.sh [ROOT]: ROOT is the folder that stands for /.
+# Install Kafka's scripts and the start scripts of other images at the paths that compose files use.
+# Usage: kafka_scripts.sh [ROOT], where ROOT replaces /.
 set -eu
 root=${1:-}
 mkdir -p "$root/usr/bin" "$root/opt/kafka/config" "$root/opt/bitnami/kafka/config/certs" # where commands write JAAS files
@@ -18,9 +18,11 @@ done
 ln -sfn ../../usr/bin "$root/opt/kafka/bin"
 ln -sfn ../../../usr/bin "$root/opt/bitnami/kafka/bin"
 
-for run in /etc/kafka/docker/run /etc/confluent/docker/run /opt/bitnami/scripts/kafka/run.sh /run.sh /usr/bin/start-kafka.sh; do
+for run in /etc/kafka/docker/run /opt/bitnami/scripts/kafka/run.sh /run.sh /usr/bin/start-kafka.sh; do
     script $run "pykbroker serve"
 done
+script /etc/confluent/docker/run "pykbroker container confluent-run"
+script /usr/bin/schema-registry-start "pykbroker registry --config"
 for entry in /opt/bitnami/scripts/kafka/entrypoint.sh /entrypoint.sh; do
     script $entry "pykbroker container"
 done

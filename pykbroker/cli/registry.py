@@ -1,78 +1,121 @@
-"""`pykbroker registry`: a schema registry beside any cluster."""
+"""`pykbroker registry`: run a schema registry for any Kafka-compatible cluster."""
 
 from __future__ import annotations
 
-import socket
-import sys
-from queue import SimpleQueue
-from typing import IO, TYPE_CHECKING
+import os
+from queue import Empty, SimpleQueue
+from typing import TYPE_CHECKING
 
-from pykbroker import program_log
-from pykbroker.cli.asking import brokers
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import flag, option
+from pykbroker.cli.registry_process import configure_process, ready_line
 from pykbroker.cli.serve import READY_FD
-from pykbroker.machine.own_thread import OwnThread
-from pykbroker.program_log import LEVELS
+from pykbroker.program_log import LEVELS, get_logger
 
 if TYPE_CHECKING:
-    from pykbroker.client.settings import ClientSettings
+    from pykbroker.registry.settings import RegistrySettings
 
-ANY = ("0.0.0.0", "::")
+logger = get_logger(__name__)
+
+RETRY_BACKOFF_S = 0.2
 
 
 @command(
     "pykbroker registry",
     "pykbroker registry --bootstrap-server 127.0.0.1:9092 --port 8081",
+    "pykbroker registry --config schema-registry.properties",
     "pykbroker registry --host 0.0.0.0 --advertise registry-1.example.org",
 )
 def registry(
-    port: int = option("N", "Where clients find it; 0 picks one.", usual=8081, least=0, most=65535),
-    host: str = option("ADDRESS", "0.0.0.0 also lets in other machines.", usual="127.0.0.1"),
-    advertise: str | None = option(
-        "HOST", "Where other registries of the cluster find it. [as it listens, or this machine's name]"
+    config: str | None = option(
+        "FILE", "Confluent's schema-registry.properties. SCHEMA_REGISTRY_* variables and options override it."
     ),
-    tls_certificate: str | None = option("FILE", "PEM with certificate and key: then the port speaks TLS."),
-    no_login: bool = flag("Let everybody in, also where the brokers want a login."),
+    port: int | None = option("N", "The port to listen on; 0 picks a free one. [8081]", least=0, most=65535),
+    host: str | None = option(
+        "ADDRESS", "The address to listen on; 0.0.0.0 accepts remote clients. [127.0.0.1]"
+    ),
+    advertise: str | None = option(
+        "HOST", "The host at which other registries reach this one. [--host, or this machine's name]"
+    ),
+    tls_certificate: str | None = option(
+        "FILE", "Serve HTTPS with the certificate and key in this PEM file."
+    ),
+    no_authentication: bool = flag("Accept anonymous clients even if --command-config uses SASL."),
+    no_login: bool = flag(hidden=True),  # the former name of --no-authentication
     ready_fd: int | None = READY_FD,
-    beside_broker: bool = flag(hidden=True),
     log_level: str = option("LEVEL", usual="info", among=LEVELS),
-    way: tuple[str, ClientSettings] = brokers(reach=lambda servers, client: (servers, client)),
+    bootstrap_server: str | None = option("HOST:PORT", "Any broker of the cluster. [127.0.0.1:9092]"),
+    command_config: str | None = option(
+        "FILE", "Client settings for brokers that require SASL or TLS.", envvar="PYKBROKER_COMMAND_CONFIG"
+    ),
 ) -> int:
-    """Run a schema registry, until Ctrl-C. It keeps its schemas in the cluster, in the topic _schemas."""
-    from pykbroker.machine.announcing import SWITCH_INTERVAL_S, say, tell_ready
-    from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+    """Run a schema registry until Ctrl-C. It stores its schemas in the cluster, in the topic _schemas."""
+    from pykbroker.client.settings import read_client_settings
+    from pykbroker.config.image_variables import is_a_container
+    from pykbroker.machine.announcing import say, tell_ready
+    from pykbroker.machine.this_process import awaited_end
     from pykbroker.registry.http.logins import Logins
-    from pykbroker.registry.registry import Place, Registry, Way, trusting
+    from pykbroker.registry.settings import CommandLine, read_settings
 
-    program_log.configure(log_level)
-    raise_open_files_limit()
-    sys.setswitchinterval(SWITCH_INTERVAL_S)  # a lookup is not to wait for a schema that is compared
-    servers, client = way
-    wants_login = client.protocol.startswith("SASL") and not no_login
-    place = Place(host, port, advertise or (socket.getfqdn() if host in ANY else None))
-    if tls_certificate is not None:
-        from pykbroker.cli.zookeeper import tls_of
-
-        place = place._replace(tls=tls_of(tls_certificate, None), trusted=trusting(tls_certificate))
-    found = Way(servers, client)
-    with awaited_end() as ends:
-        if beside_broker:  # which starts at the same time
-            end_with(sys.stdin.buffer, ends)
-        else:
-            found.reach().close()  # a wrong address or login ends it here
-        with Registry(found, place, logins=Logins(servers, client) if wants_login else None) as running:
-            running.begin()
-            say(f"The schema registry is at {running.url}")
+    configure_process(log_level)
+    client = None if command_config is None else read_client_settings(command_config)
+    command_line = CommandLine(
+        config,
+        host,
+        port,
+        advertise,
+        tls_certificate,
+        no_authentication or no_login,
+        bootstrap_server,
+        client,
+    )
+    settings = read_settings(os.environ, command_line, in_container=is_a_container(os.environ))
+    uses_sasl = client is not None and client.protocol.startswith("SASL")
+    if uses_sasl and settings.authenticator is None and not settings.allows_anonymous:
+        settings = settings._replace(authenticator=Logins(settings.way.servers, settings.way.client))
+    settings.log_notices()
+    with awaited_end() as exit_codes:
+        if (exit_code := wait_for_broker(settings, exit_codes)) is not None:
+            return exit_code
+        with settings.open() as running:
+            running.start()
+            say(ready_line(running.urls))
             tell_ready(ready_fd, running.url.partition("://")[2])
-            return ends.get()
+            return exit_codes.get()
 
 
-def end_with(stream: IO[bytes], ends: SimpleQueue[int]) -> None:
-    """Where the broker has gone, however it ended, this stream of its own has, too."""
+def wait_for_broker(settings: RegistrySettings, exit_codes: SimpleQueue[int]) -> int | None:
+    """Wait until a broker accepts a connection. Return the exit code if a signal arrives first.
 
-    def wait() -> None:
-        stream.read()
-        ends.put(0)
+    A running broker that rejects the credentials or the TLS handshake ends the wait at once. A broker that has just
+    started may not have created its users yet, so after the first retry every error is retried.
 
-    OwnThread(target=wait).start()
+    Raises: StartError.
+    """
+    from ssl import SSLEOFError, SSLError
+
+    from pykbroker.client.connection import LoginFailed
+    from pykbroker.client.failure import NotReached
+    from pykbroker.machine.clock import SystemClock
+
+    clock = SystemClock()
+    deadline_ms = clock.monotonic_ms() + settings.broker_timeout_s * 1000
+    reported: set[str] = set()
+    while True:
+        try:
+            settings.way.reach().close()
+            return None
+        except NotReached as error:
+            cause = error.__cause__
+            is_rejected = not isinstance(cause, OSError) or isinstance(cause, (LoginFailed, SSLError))
+            if (
+                is_rejected and not isinstance(cause, SSLEOFError) and not reported
+            ) or clock.monotonic_ms() >= deadline_ms:
+                raise
+            if str(error) not in reported:
+                reported.add(str(error))
+                logger.info("Waiting up to %g s for a broker: %s", settings.broker_timeout_s, error)
+        try:
+            return exit_codes.get(timeout=RETRY_BACKOFF_S)
+        except Empty:
+            continue

@@ -93,10 +93,12 @@ class Broker(NamedTuple):
 class Cluster:
     """Made by `reach`. A context manager. servers: as they were given. client: the settings by which it logs in."""
 
-    def __init__(self, servers: str, client: ClientSettings, habits: Habits = USUAL) -> None:
+    def __init__(
+        self, servers: str, client: ClientSettings, habits: Habits = USUAL, connect: Connect | None = None
+    ) -> None:
         self.servers = servers
         self.client = client
-        self._connect: Connect = way_in(client, habits)
+        self._connect = connect or way_in(client, habits)
         self._brokers: dict[tuple[str, int], Broker] = {}
         self._addresses: dict[int, tuple[str, int]] = {}
         self._first = ("", 0)
@@ -106,12 +108,20 @@ class Cluster:
 
     @classmethod
     def reach(
-        cls, bootstrap_server: str, command_config: str | ClientSettings | None, habits: Habits = USUAL
+        cls,
+        bootstrap_server: str,
+        command_config: str | ClientSettings | None,
+        habits: Habits = USUAL,
+        connect: Connect | None = None,
     ) -> Cluster:
-        """By the first of the addresses where a broker answers. command_config: a file, or what it would say."""
+        """Connect to the first bootstrap server that responds.
+
+        `command_config` is a file of client settings, or the settings themselves. `connect` replaces the function that
+        opens each connection.
+        """
         if not isinstance(command_config, ClientSettings):
             command_config = read_client_settings(command_config)
-        cluster = cls(bootstrap_server, command_config, habits)
+        cluster = cls(bootstrap_server, command_config, habits, connect)
         try:
             addresses = addresses_of(bootstrap_server, command_config.protocol)
         except ValueError as error:

@@ -11,11 +11,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
 from pykbroker.machine.clock import SystemClock
+from pykbroker.text.words import list_of
 from wire.client_side import ClientSide, Response
 from wire.errors import FrameError, WireError
 
 if TYPE_CHECKING:
-    from ssl import SSLContext
+    from ssl import SSLContext, SSLSocket
 
     from pykbroker.client.settings import ClientSettings
     from pykbroker.core.security.client_logins import ClientLogin
@@ -103,6 +104,7 @@ def way_in(settings: ClientSettings, habits: Habits = USUAL) -> Connect:
         try:
             if context is not None:
                 stream = context.wrap_socket(stream, server_hostname=host)
+                check_cipher_suite(stream, settings)
             connection = BrokerConnection(stream, habits)
             if login is not None:
                 log_in(connection, login)
@@ -124,6 +126,14 @@ def tls_context(settings: ClientSettings) -> SSLContext:
     if not settings.checks_certificate:
         context.check_hostname, context.verify_mode = False, VerifyMode.CERT_NONE
     return context
+
+
+def check_cipher_suite(stream: SSLSocket, settings: ClientSettings) -> None:
+    """Enforce `ssl.cipher.suites` for TLS 1.3, whose suites Python before 3.15 cannot restrict. Raises: OSError."""
+    allowed = list_of(settings.values.get("ssl.cipher.suites", ""))
+    suite, version, _ = stream.cipher() or ("", "", 0)
+    if allowed and version == "TLSv1.3" and suite not in allowed:
+        raise NoAnswer(f"the broker chose the cipher suite {suite}, which is not in ssl.cipher.suites")
 
 
 def log_in(connection: BrokerConnection, login: OwnLogin) -> None:

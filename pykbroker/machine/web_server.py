@@ -1,7 +1,7 @@
-"""A small HTTP server of the standard library, for what people and tests ask of a running program: JSON and a few files.
+"""A small HTTP server, built on the standard library, that serves JSON and a few files for a running program.
 
-Its threads are few and have a time limit, so that it answers while the program's own loop stands still, and nobody can take
-more than a little of the machine. What may come in, and what it is answered, is the business of who makes a handler of it.
+Each connection has its own thread, so the server still responds while the program's event loop is blocked. The number of
+threads, their idle time and the size of a request are limited. A `WebHandler` subclass decides who may send which requests.
 """
 
 from __future__ import annotations
@@ -9,77 +9,108 @@ from __future__ import annotations
 import json
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http.client import LineTooLong
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from io import BufferedIOBase
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from pykbroker.machine.open_port import OpenPort
 from pykbroker.machine.own_thread import OwnThread
 from pykbroker.program_log import get_logger
 
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
 logger = get_logger(__name__)
 
 MOST_BODY_BYTES = 1024 * 1024
-LONGEST_HEAD = 64 * 1024  # bytes of headers; those of the standard library may have a hundred times as many
-LONGEST_LINE = 1024  # between the chunks of a body
+LONGEST_HEAD = 64 * 1024  # bytes of headers; the standard library allows a hundred times as many
+MAX_CHUNK_LINE_BYTES = 1024  # bytes
 NOT_ASCII = re.compile(rb"[\x80-\xff]")
-"""In a path that a client sends as it was typed. The standard library would take its bytes for letters of Latin-1."""
+"""Matches the bytes of a path that the client did not percent-encode. The standard library would decode them as Latin-1."""
 DECIMAL, HEXADECIMAL = "0123456789", "0123456789abcdef"
 MOST_CONNECTIONS = 100
-SILENCE_S = 30.0  # after which a connection is closed
+IDLE_TIMEOUT_S = 30.0
+HANDSHAKE_TIMEOUT_S = 10.0
 
 
 class HttpRefusal(Exception):
-    """status: of HTTP."""
+    """Reject a request with an HTTP status and a message."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
 
 
+class ServerTls(NamedTuple):
+    """The TLS configuration of a port. `check_cipher` receives the negotiated cipher and raises OSError to reject it."""
+
+    context: SSLContext
+    check_cipher: Callable[[tuple[str, str, int] | None], None] = lambda cipher: None
+
+
 class WebServer(ThreadingHTTPServer):
+    """Serves an `OpenPort`. At `most_connections`, a new connection replaces the one that has been idle the longest."""
+
     most_connections = MOST_CONNECTIONS
+    tls: ServerTls | None = None
 
     def __init__(self, port: OpenPort, handler: type[WebHandler]) -> None:
         super().__init__((port.host, port.number), handler, bind_and_activate=False)
         self.socket.close()
         self.socket = port.listener
         self._port = port
-        self._served: set[Any] = set()
-        self._ended: set[Any] = set()
-        """Their threads have yet to notice that. On Windows they do when the client closes, or after SILENCE_S."""
+        self._connections: set[Any] = set()
+        self._evicted: set[Any] = set()
+        """Evicted connections whose threads still run. On Windows they run until the client closes or the timeout."""
         self.idle: dict[Any, bool] = {}
-        """Connections that wait for a request or the rest of one, the first since the longest time."""
+        """Connections that are waiting for a request or for the rest of one, oldest first."""
 
     def answer_all(self) -> None:
-        """Until the port is closed; without looking several times a second whether it is, as `serve_forever` does."""
+        """Serve until the port is closed. Unlike `serve_forever`, this does not poll."""
         while not self._port.is_over:
             self.handle_request()
 
+    def get_request(self) -> tuple[Any, Any]:
+        connection, address = super().get_request()
+        if self.tls is not None:
+            connection = self.tls.context.wrap_socket(
+                connection, server_side=True, do_handshake_on_connect=False
+            )
+        return connection, address
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        if (
+            self.tls is not None
+        ):  # in the connection's thread, so that a slow handshake delays no other client
+            request.settimeout(HANDSHAKE_TIMEOUT_S)
+            request.do_handshake()
+            self.tls.check_cipher(request.cipher())
+        super().finish_request(request, client_address)
+
     def process_request(self, request: Any, client_address: Any) -> None:
-        if len(self._served) < self.most_connections or self._end_idle():
-            self._served.add(request)
+        if len(self._connections) < self.most_connections or self._evict_idle():
+            self._connections.add(request)
             self.idle[request] = True
             try:
                 OwnThread(target=self.process_request_thread, args=(request, client_address)).start()
-            except RuntimeError:  # the system gives no more threads now
+            except RuntimeError:  # the system cannot start another thread
                 self._forget(request)
                 raise
         else:
             self.shutdown_request(request)
 
-    def _end_idle(self) -> bool:
-        """Clients keep connections that they may never use again, or begin what they never end, and others are to get in."""
-        self._ended = {each for each in self._ended if each.fileno() >= 0}
-        for connection in list(self.idle) if len(self._ended) < self.most_connections else ():
+    def _evict_idle(self) -> bool:
+        """Close the oldest idle connection, so that unused or stalled connections cannot lock out new clients."""
+        self._evicted = {each for each in self._evicted if each.fileno() >= 0}
+        for connection in list(self.idle) if len(self._evicted) < self.most_connections else ():
             if self.idle.pop(connection, False):
-                self._served.discard(connection)
-                self._ended.add(connection)
-                with suppress(OSError):
-                    connection.shutdown(socket.SHUT_RDWR)
+                self._connections.discard(connection)
+                self._evicted.add(connection)
+                with suppress(OSError):  # SSLSocket.shutdown would switch the other thread to plaintext first
+                    socket.SocketType.shutdown(connection, socket.SHUT_RDWR)
                 return True
         return False
 
@@ -91,40 +122,40 @@ class WebServer(ThreadingHTTPServer):
 
     def _forget(self, connection: Any) -> None:
         self.idle.pop(connection, None)
-        self._served.discard(connection)
+        self._connections.discard(connection)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        logger.debug("a connection was lost", exc_info=True)
+        logger.debug("An HTTP connection failed", exc_info=True)
 
 
-class Head:
-    """The lines of a request before its body."""
+class HeaderReader:
+    """Reads the header lines of a request, up to LONGEST_HEAD bytes in total."""
 
     def __init__(self, file: BufferedIOBase) -> None:
         self._file = file
-        self._left = LONGEST_HEAD
+        self._remaining = LONGEST_HEAD
 
-    def readline(self, most: int) -> bytes:
-        """Raises: LineTooLong, which is answered with 431."""
-        line = self._file.readline(min(most, self._left))
-        self._left -= len(line)
-        if not self._left:
+    def readline(self, limit: int) -> bytes:
+        """Raises: LineTooLong, which results in status 431."""
+        line = self._file.readline(min(limit, self._remaining))
+        self._remaining -= len(line)
+        if not self._remaining:
             raise LineTooLong("head")
         return line
 
 
 class WebHandler(BaseHTTPRequestHandler):
-    """One connection."""
+    """Handles the requests of one connection."""
 
     protocol_version = "HTTP/1.1"
     server_version, sys_version = "pykbroker", ""
-    timeout = SILENCE_S
+    timeout = IDLE_TIMEOUT_S
     json_types: tuple[str, ...] = ("application/json",)
-    """What a body may be declared as."""
+    """The accepted content types of a request. Responses use the first."""
     with_body: tuple[str, ...] = ("POST",)
-    """Methods whose body is read; that of others is thrown away."""
+    """The methods whose body is parsed. The body of other requests is discarded."""
     most_body_bytes = MOST_BODY_BYTES
-    wbufsize = -1  # whole answers: a second piece would wait for 40 ms until the first is acknowledged
+    wbufsize = -1  # buffer each response: a second write would wait 40 ms for the delayed ACK of the first
     server: WebServer
     raw_requestline: bytes
 
@@ -133,16 +164,21 @@ class WebHandler(BaseHTTPRequestHandler):
         super().handle_one_request()
 
     def parse_request(self) -> bool:
-        """False also if the connection was ended meanwhile: what was cut off is not done."""
-        self.raw_requestline = NOT_ASCII.sub(lambda found: b"%%%02X" % ord(found[0]), self.raw_requestline)
-        whole, self.rfile = self.rfile, Head(self.rfile)  # type: ignore[assignment]
+        """Also return False if the connection was evicted meanwhile, so that a truncated request is not executed."""
+        self.raw_requestline = NOT_ASCII.sub(lambda match: b"%%%02X" % ord(match[0]), self.raw_requestline)
+        stream, self.rfile = self.rfile, HeaderReader(self.rfile)  # type: ignore[assignment]
         try:
             return super().parse_request() and self.server.idle.pop(self.connection, False)
         finally:
-            self.rfile = whole
+            self.rfile = stream
+
+    def handle_expect_100(self) -> bool:
+        super().handle_expect_100()
+        self.wfile.flush()  # the client waits for this response before it sends the body
+        return True
 
     def json_body(self) -> Mapping[str, Any]:
-        """Raises: HttpRefusal."""
+        """Read the body as a JSON object. Raises: HttpRefusal."""
         self.server.idle[self.connection] = True
         data = self._body()
         self.server.idle.pop(self.connection, None)
@@ -151,11 +187,11 @@ class WebHandler(BaseHTTPRequestHandler):
         if self.headers.get_content_type() not in self.json_types:
             raise HttpRefusal(415, f"send Content-Type: {self.json_types[0]}")
         try:
-            body = json.loads(data or b"{}", parse_constant=no_number)
+            body = json.loads(data or b"{}", parse_constant=reject_constant)
         except (ValueError, RecursionError) as error:
             raise HttpRefusal(400, f"the body is not JSON: {error}") from None
         if not isinstance(body, dict):
-            raise HttpRefusal(400, "the body is a JSON object")
+            raise HttpRefusal(400, "the body must be a JSON object")
         return body
 
     def _body(self) -> bytes:
@@ -169,25 +205,25 @@ class WebHandler(BaseHTTPRequestHandler):
         while piece := self._read(self._line().partition(";")[0].strip(), HEXADECIMAL, len(body)):
             body += piece
             if self._line():
-                raise HttpRefusal(400, "a chunk of the body is longer than it says")
+                raise HttpRefusal(400, "a chunk of the body is longer than its declared size")
         if self._line():
-            raise HttpRefusal(400, "nothing may stand behind the last chunk")
+            raise HttpRefusal(400, "trailers after the last chunk are not supported")
         return bytes(body)
 
     def _read(self, size: str, digits: str, before: int = 0) -> bytes:
-        """So many bytes, behind those that were read before. Raises: HttpRefusal."""
+        """Read the next `size` bytes, after `before` bytes. `size` is written in `digits`. Raises: HttpRefusal."""
         if not size or size.lower().strip(digits):
-            raise HttpRefusal(400, f"{size[:100]!r} is no length of a body")
+            raise HttpRefusal(400, f"{size[:100]!r} is not a valid body length")
         if len(size) > 9 or (count := int(size, len(digits))) > self.most_body_bytes - before:
-            raise HttpRefusal(413, f"a body has {self.most_body_bytes} bytes at most")
+            raise HttpRefusal(413, f"the body exceeds the limit of {self.most_body_bytes} bytes")
         data = self.rfile.read(count)
         if len(data) < count:
             raise HttpRefusal(400, "the body ended too early")
         return data
 
     def _line(self) -> str:
-        """One between chunks. Raises: HttpRefusal."""
-        line = self.rfile.readline(LONGEST_LINE)
+        """Read a line between two chunks. Raises: HttpRefusal."""
+        line = self.rfile.readline(MAX_CHUNK_LINE_BYTES)
         if not line.endswith(b"\n"):
             raise HttpRefusal(400, "the body ended too early")
         return line.strip().decode("latin-1")
@@ -205,17 +241,17 @@ class WebHandler(BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def plain(self, value: Any) -> Any:
-        """What JSON does not know, as something that it does."""
+        """Convert a value that `json.dumps` cannot serialize."""
         return str(value)
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
-        """What the parser of HTTP refuses."""
+        """Report an error of the HTTP parser as JSON."""
         self.close_connection = True
-        self.send_json(int(code), {"error": message or "not HTTP as it is spoken here"})
+        self.send_json(int(code), {"error": message or "malformed HTTP request"})
 
     def log_message(self, format: str, *arguments: Any) -> None:
         logger.debug(format, *arguments)
 
 
-def no_number(text: str) -> NoReturn:
+def reject_constant(text: str) -> NoReturn:
     raise ValueError(f"{text} is not a number")

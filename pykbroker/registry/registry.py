@@ -1,61 +1,97 @@
-"""One registry: its parts, and how they are started and stopped.
+"""Assemble one schema registry from its components, and start and stop them.
 
-    clients -> http/server.py -> http/reads.py        -> subjects.py <- following.py <- the topic
-                              -> writing.py: decide, write, wait until it was read          ^
-                              -> the registry that writes, (group_election.py) -------------'
+    clients -> http/server.py -> http/reads.py        -> subjects.py <- following.py <- the schemas topic
+                              -> writing.py: decide, write, wait until it is read back      ^
+                              -> the leader, if this is not it (group_election.py) ---------'
 
-What is asked before the topic was read waits for that.
+A request that arrives before the topic has been read waits until it has.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
 from threading import Lock
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.connection import Habits
+from pykbroker.client.connection import Connect, Habits
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.open_port import OpenPort
-from pykbroker.registry.election import Election, Identity, SoleInstance
+from pykbroker.registry.election import DEFAULT_GROUP_ID, Election, Identity, SoleInstance
 from pykbroker.registry.following import Follower
-from pykbroker.registry.http.logins import Logins
 from pykbroker.registry.refusals import store_failed
 from pykbroker.registry.topic import SchemasTopic
 from pykbroker.registry.writing import Writer
+from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from pykbroker.machine.web_server import ServerTls
+
 
 class Way(NamedTuple):
-    """To the cluster. servers: HOST:PORT,... name: as which brokers see the registry (client.id)."""
+    """How the registry connects to the Kafka cluster.
+
+    `servers` is a comma-separated list of HOST:PORT. `connector`, if given, creates the function that opens connections.
+    """
 
     servers: str
     client: ClientSettings
-    name: str = "pykbroker-registry"
+    client_id: str = "pykbroker-registry"
+    connector: Callable[[Habits], Connect] | None = None
 
     def reach(self) -> Cluster:
-        """Raises: StartError."""
-        return Cluster.reach(self.servers, self.client, Habits(self.name))
+        """Connect to the cluster. Raises: StartError."""
+        habits = Habits(self.client_id)
+        return Cluster.reach(
+            self.servers, self.client, habits, self.connector(habits) if self.connector else None
+        )
 
 
 class Place(NamedTuple):
-    """Where the registry is found. advertised: the host that other registries ask; None: as it listens.
-
-    tls: None: in the clear. trusted: how other registries are known that speak TLS.
-    """
+    """An HTTP listener of the registry. Port 0 picks a free port."""
 
     host: str
     port: int
-    advertised: str | None = None
-    tls: SSLContext | None = None
-    trusted: SSLContext | None = None
+    tls: ServerTls | None = None
+
+
+class Authenticator(Protocol):
+    def check(self, authorization: str | None) -> None:
+        """Check the Authorization header of a request. Raises: HttpRefusal."""
+
+
+class RegistryOptions(NamedTuple):
+    """The settings that concern neither the listeners nor the connection to the brokers.
+
+    Attributes:
+        advertised_host: Where other registries reach this one; by default the address of its first listener.
+        advertised_port: Likewise.
+        forwarding_tls: Used to forward writes to a leader that advertises HTTPS.
+        requires_https: Never forward writes to a leader over plain HTTP.
+        default_config: The fields of a CONFIG record that apply where no stored record sets them.
+    """
+
+    topic: SchemasTopic = SchemasTopic()
+    group_id: str = DEFAULT_GROUP_ID
+    is_leader_eligible: bool = True
+    advertised_host: str | None = None
+    advertised_port: int | None = None
+    forwarding_tls: SSLContext | None = None
+    requires_https: bool = False
+    default_config: Mapping[str, Any] = {}
+    is_mode_mutable: bool = True
+
+
+DEFAULT_OPTIONS = RegistryOptions()
 
 
 class Parts(NamedTuple):
-    """What is made anew when the topic was emptied."""
+    """The components that are created again after `Registry.forget`."""
 
     follower: Follower
     election: Election
@@ -68,83 +104,124 @@ class Parts(NamedTuple):
 
 
 class Registry:
-    """Its port is open from its making on, until `close`; the rest of it begins with `begin`, or with the first request.
+    """A schema registry. It listens from its creation until `close`, and connects at `start` or at the first request.
 
-    is_alone: there is no other one on the cluster, and no group to ask. logins: who may come in; None: everybody.
-    meet: called with the method and the path of each request; it may wait, or raise Refused. Raises: StartError.
+    Args:
+        way: The connection to the cluster.
+        listeners: One or several. The first is advertised to the other registries.
+        is_alone: The cluster has no other registry, so there is no leader election.
+        authenticator: Checks every request. With None, anyone can use the registry.
+        before_request: Called with the method and the path of each request. It may block or raise HttpRefusal.
+
+    Raises:
+        StartError: A listener cannot be opened.
     """
+
+    tls: SSLContext | None = None  # each listener's server has its own
 
     def __init__(
         self,
         way: Way,
-        place: Place,
+        listeners: Place | Sequence[Place],
         is_alone: bool = False,
-        logins: Logins | None = None,
-        meet: Callable[[str, str], None] = lambda method, path: None,
+        authenticator: Authenticator | None = None,
+        before_request: Callable[[str, str], None] = lambda method, path: None,
+        options: RegistryOptions = DEFAULT_OPTIONS,
     ) -> None:
-        self._way, self._is_alone, self._logins = way, is_alone, logins
-        self.tls, self.trusted, self.meet = place.tls, place.trusted, meet
+        self._way, self._is_alone, self._authenticator, self._options = way, is_alone, authenticator, options
+        self.trusted, self.meet = options.forwarding_tls, before_request
+        self._parts: Parts | None = None
+        self._lock = Lock()
+        self._cluster_id: str | None = None
+        listeners = [listeners] if isinstance(listeners, Place) else listeners
+        # The lock keeps an early request from starting the election before the identity is known.
+        with ExitStack() as stack:
+            with self._lock:
+                ports = [self._listen(listener, stack) for listener in listeners]
+                self.identity = Identity(
+                    options.advertised_host or ports[0].host,
+                    options.advertised_port or ports[0].number,
+                    "http" if listeners[0].tls is None else "https",
+                    options.is_leader_eligible,
+                )
+            self._ports = stack.pop_all()
+        self.urls = [
+            port.url if listener.tls is None else port.url.replace("http:", "https:", 1)
+            for listener, port in zip(listeners, ports, strict=True)
+        ]
+        """The URL of each listener, as clients on this machine use it."""
+        self.url = self.urls[0]
+
+    def _listen(self, listener: Place, stack: ExitStack) -> OpenPort:
         try:
-            self._port = OpenPort(place.host, place.port, self._serve, "pykbroker registry")
+            port = OpenPort(
+                listener.host, listener.port, partial(self._serve, listener), "pykbroker registry"
+            )
         except OSError as error:
             from pykbroker.server.net.binding import why_not
 
-            what = f"the schema registry on port {place.port}: {why_not(error, place.port)}"
-            raise StartError(what, ExitCode.UNAVAILABLE) from error
-        scheme = "http" if place.tls is None else "https"
-        self.identity = Identity(place.advertised or self._port.host, self._port.number, scheme)
-        self._parts: Parts | None = None
-        self._lock = Lock()
+            message = f"the schema registry on port {listener.port}: {why_not(error, listener.port)}"
+            raise StartError(message, ExitCode.UNAVAILABLE) from error
+        stack.callback(port.close)
+        return port
 
-    def _serve(self, port: OpenPort) -> None:
+    def _serve(self, listener: Place, port: OpenPort) -> None:
         from pykbroker.registry.http.server import RegistryServer
 
-        RegistryServer(self, port).answer_all()
+        server = RegistryServer(self, port)
+        server.tls = listener.tls
+        server.answer_all()
 
-    def begin(self) -> Parts:
-        """Again: returns what runs."""
+    def start(self) -> Parts:
+        """Start reading the topic and join the election, unless that has already happened."""
         with self._lock:
             if self._parts is None:
-                reach = self._way.reach
-                follower = Follower(reach, SchemasTopic())
-                election = self._election()
-                self._parts = Parts(follower, election, Writer(follower, election, reach))
+                connect = self._way.reach
+                follower = Follower(connect, self._options.topic)
+                election = self._create_election()
+                self._parts = Parts(follower, election, Writer(follower, election, connect))
                 follower.start()
             return self._parts
 
-    def _election(self) -> Election:
+    def _create_election(self) -> Election:
         if self._is_alone:
             return SoleInstance(self.identity)
         from pykbroker.registry.group_election import GroupElection
 
-        return GroupElection(self.identity, self._way.reach)
+        return GroupElection(
+            self.identity, self._way.reach, self._options.group_id, self._options.requires_https
+        )
 
     def forget(self) -> None:
-        """The topic is to be deleted. The next request begins anew."""
+        """Discard all state before the topic is deleted. The next request starts the registry again."""
         with self._lock:
             parts, self._parts = self._parts, None
         if parts is not None:
             parts.close()
 
-    def ready(self, patience_s: float) -> Parts:
-        """When all was read that the topic had. Raises: Refused."""
-        parts = self.begin()
-        if not parts.follower.wait_ready(patience_s):
-            raise store_failed(parts.follower.failure or "the topic was not read in time")
+    def ready(self, timeout_s: float) -> Parts:
+        """Wait until the registry has read the topic to its end. Raises: Refused."""
+        parts = self.start()
+        if not parts.follower.wait_ready(timeout_s):
+            raise store_failed(
+                parts.follower.failure or f"the schemas topic was not read within {timeout_s:g} s"
+            )
         return parts
 
-    @property
-    def url(self) -> str:
-        """Where this machine finds it."""
-        return self._port.url if self.tls is None else self._port.url.replace("http:", "https:", 1)
+    def cluster_ids(self) -> tuple[str, str]:
+        """Return the ID of the Kafka cluster and the group ID of its registries. Raises: StartError."""
+        if self._cluster_id is None:
+            with self._way.reach() as cluster:
+                self._cluster_id = cluster.metadata(MetadataRequest(topics=[])).cluster_id or ""
+        return self._cluster_id, self._options.group_id
 
     def check_login(self, authorization: str | None) -> None:
-        """authorization: that header. Raises: HttpRefusal."""
-        if self._logins is not None:
-            self._logins.check(authorization)
+        """Check the Authorization header of a request. Raises: HttpRefusal."""
+        if self._authenticator is not None:
+            self._authenticator.check(authorization)
 
     def close(self) -> None:
-        self._port.close()
+        self._ports.close()
         self.forget()
 
     def __enter__(self) -> Registry:
@@ -152,12 +229,3 @@ class Registry:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-def trusting(certificate: str) -> SSLContext:
-    """How a registry knows others of its kind: by who the system trusts, or by what stands in its own file."""
-    import ssl
-
-    context = ssl.create_default_context()
-    context.load_verify_locations(certificate)
-    return context

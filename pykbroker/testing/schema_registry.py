@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from pykbroker.client.settings import ClientSettings
-from pykbroker.machine.web_server import HttpRefusal
+from pykbroker.machine.web_server import HttpRefusal, ServerTls
 from pykbroker.registry.registry import Place, Registry, Way
 from pykbroker.testing.requests import ONLOOKER
 
@@ -69,12 +69,12 @@ def registry_of(
 
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         context.load_cert_chain(certificates().broker)
-        place = place._replace(tls=context)
+        place = place._replace(tls=ServerTls(context))
     registry = Registry(
         Way(servers, client, ONLOOKER),
         place,
         is_alone=True,
-        logins=logins,
-        meet=lambda method, _: meet(method),
+        authenticator=logins,
+        before_request=lambda method, _: meet(method),
     )
     return registry, registry.url.replace("://", f"://{user}", 1)

@@ -31,6 +31,18 @@ def test_what_stands_behind_the_entry_point(given: list[str], arguments: list[st
     assert arguments_of(given) == arguments
 
 
+def test_registry_variables_select_the_registry(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert arguments_of(["confluent-run"]) == ["serve"]
+    monkeypatch.setenv("SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS", "kafka:9092")
+    assert arguments_of([]) == arguments_of(["confluent-run"]) == ["registry"]
+    monkeypatch.setenv("KAFKA_LISTENERS", "PLAINTEXT://:9092")  # an env_file that both services share
+    assert arguments_of([]) == [*DEV]
+
+
+def test_image_supports_all_schema_types() -> None:
+    assert "[auth,registry]" in (FOLDER / "Dockerfile").read_text()
+
+
 def test_another_program_takes_the_place_of_the_entry_point() -> None:
     command = [sys.executable, "-m", "pykbroker", "container", "sh", "-c", "echo $0 $1", "a", "b c"]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "a b c\n"
@@ -54,8 +66,9 @@ def test_kafkas_scripts_are_where_other_images_have_them(tmp_path: Path) -> None
         text=True,
     )
     assert called.stdout.startswith("Usage: pykbroker kafka-topics ")
-    for start in ("etc/kafka/docker/run", "etc/confluent/docker/run", "opt/bitnami/scripts/kafka/run.sh"):
+    for start in ("etc/kafka/docker/run", "opt/bitnami/scripts/kafka/run.sh"):
         assert "exec pykbroker serve" in (root / start).read_text()
+    assert "exec pykbroker container confluent-run" in (root / "etc/confluent/docker/run").read_text()
 
 
 def test_the_image_is_made_of_files_that_are_there() -> None:

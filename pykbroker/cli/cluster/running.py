@@ -19,7 +19,7 @@ import trio
 from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterProcess, Lines, Plan
 from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
-from pykbroker.cli.registry_beside import arguments_for
+from pykbroker.cli.registry_process import arguments_for
 from pykbroker.config.loading import listener_of
 from pykbroker.errors import StartError
 from pykbroker.log.log_dir_owner import read_meta_properties

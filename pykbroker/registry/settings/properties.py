@@ -1,0 +1,130 @@
+"""Collect the registry's properties from schema-registry.properties and from SCHEMA_REGISTRY_* environment variables."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+
+from pykbroker.config import written_lines
+from pykbroker.config.config_providers import PROVIDERS, resolved
+from pykbroker.config.properties import parse_properties
+from pykbroker.errors import ConfigError, ExitCode, StartError
+from pykbroker.registry.settings.keys import ALIASES, is_secret
+from pykbroker.text.files import read_text
+from pykbroker.text.words import list_of, unquoted, yes_or_no
+
+PREFIX = "SCHEMA_REGISTRY_"
+KUBERNETES_PREFIXES = ("SCHEMA_REGISTRY_SERVICE_", "SCHEMA_REGISTRY_PORT_")
+"""Kubernetes injects these variables, and SCHEMA_REGISTRY_PORT=tcp://..., if a service is named schema-registry."""
+
+
+class Properties:
+    """Property values that remember where they came from and whether they have been read.
+
+    A property that no code reads is reported by `keys.check_unused`, so none can be dropped silently.
+
+    Attributes:
+        host_path: Translates a path in a property to a path on this machine.
+        notices: Lines for the log about properties that have no effect.
+    """
+
+    def __init__(
+        self, variables: Mapping[str, str], file: str | None, host_path: Callable[[str], str]
+    ) -> None:
+        """Read both sources. A variable overrides the file. Raises: StartError."""
+        self.host_path = host_path
+        self.notices: list[str] = []
+        self._values: dict[str, str] = {}
+        self._origins: dict[str, str] = {}
+        self._used: set[str] = set()
+        if file is not None:
+            try:
+                self._add(parse_properties(read_text(file, "--config", code_page="latin-1")), {})
+            except ValueError as error:
+                raise StartError(f"--config {file}: {error}", ExitCode.CONFIG) from None
+        self._add(*written_lines.read(variable_lines(variables)))
+        with self.naming_origins():
+            self._values = resolved(self._values, variables)
+        self._used.update(self.names(PROVIDERS))
+
+    def _add(self, values: Mapping[str, str], origins: Mapping[str, str]) -> None:
+        for name in sorted(
+            values, key=lambda name: name not in ALIASES
+        ):  # the current name overrides an old one
+            self.set(ALIASES.get(name, name), values[name], origins.get(name, name))
+
+    def set(self, name: str, value: str, origin: str) -> None:
+        self._values[name], self._origins[name] = value.strip(), origin
+
+    def origin(self, name: str) -> str:
+        """Return the name as the user wrote it: a property, an environment variable or an option."""
+        return self._origins.get(name, name)
+
+    def names(self, prefix: str) -> list[str]:
+        return [name for name in self._values if name.startswith(prefix)]
+
+    def unused(self) -> list[str]:
+        return [name for name in self._values if name not in self._used]
+
+    def text(self, name: str) -> str:
+        """Return the value, or an empty string if it is not set, and mark the property as used."""
+        self._used.add(name)
+        value = self._values.get(name, "")
+        return value if is_secret(name) else unquoted(value)
+
+    def listing(self, name: str) -> Sequence[str]:
+        return list_of(self.text(name))
+
+    def boolean(self, name: str) -> bool | None:
+        """Raises: ConfigError."""
+        try:
+            return yes_or_no(text) if (text := self.text(name)) else None
+        except ValueError:
+            raise self.error(name, "use true or false") from None
+
+    def integer(self, name: str, minimum: int, maximum: int = (1 << 31) - 1) -> int | None:
+        """Raises: ConfigError."""
+        if not (text := self.text(name)):
+            return None
+        if not (text.isdecimal() and len(text) < 20 and minimum <= int(text) <= maximum):
+            raise self.error(name, f"use an integer from {minimum} to {maximum}")
+        return int(text)
+
+    def choice(self, name: str, choices: Sequence[str]) -> str | None:
+        """Return the choice that the value names, in any letter case. Raises: ConfigError."""
+        text = self.text(name).lower()
+        chosen = next((choice for choice in choices if choice.lower() == text), None)
+        if text and chosen is None:
+            raise self.error(name, f"use one of {', '.join(choices)}")
+        return chosen
+
+    def error(self, name: str, fix: str) -> ConfigError:
+        return ConfigError(
+            self.origin(name), "[hidden]" if is_secret(name) else self._values.get(name, ""), fix
+        )
+
+    def ignore(self, name: str, reason: str) -> None:
+        self._used.add(name)
+        self.notices.append(f"Ignoring {self.origin(name)}: {reason}")
+
+    @contextmanager
+    def naming_origins(self, *prefixes: str) -> Iterator[None]:
+        """Make a ConfigError name the property as the user wrote it, possibly with one of the `prefixes`."""
+        try:
+            yield
+        except ConfigError as error:
+            names = [prefix + error.setting for prefix in prefixes or [""]]
+            name = next((name for name in names if name in self._origins), names[-1])
+            raise ConfigError(self.origin(name), error.value, error.fix) from None
+
+
+def variable_lines(variables: Mapping[str, str]) -> Iterator[written_lines.Line]:
+    """Convert variables as Confluent's image does: `_` becomes `.`, `__` becomes `_`, and `___` becomes `-`."""
+    for variable, value in sorted(variables.items()):
+        is_injected = variable.startswith(KUBERNETES_PREFIXES) or (
+            variable == "SCHEMA_REGISTRY_PORT" and value.startswith("tcp://")
+        )
+        if variable.startswith(PREFIX) and not is_injected:
+            words = variable.removeprefix(PREFIX).lower().replace("___", "-").split("__")
+            name = "_".join(word.replace("_", ".") for word in words)
+            yield written_lines.copied(name, value, variable)
