@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.api.bound_apis import Around
-from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.config.dynamic import in_force
 from pykbroker.core.cluster import cordoned
 from pykbroker.core.cluster.image import NO_CONTROLLER, BrokerImage, ClusterImage
@@ -463,7 +463,9 @@ class Broker:
 
     def _accept(self, nursery: trio.Nursery) -> None:
         poller = self.poller = self.world.network.new_poller(self.clock)
-        dispatcher = Dispatcher(self, *self._around)
+        if self.config.release is not None:
+            logger.info("Emulating %s", self.config.release)
+        dispatcher = new_dispatcher(self, *self._around)
         nursery.start_soon(poller.run)
         self.protection.start(nursery, dispatcher, self.registration.wait, self._is_controller)
         self.ports.serve(

@@ -76,8 +76,12 @@ def _fetch(artifact: str, target: Path) -> None:
     if shutil.which("java") is None:
         raise Unavailable("java is not installed")
     shutil.rmtree(target, ignore_errors=True)
-    pom = shutil.copy(HERE / "poms" / f"{artifact}.xml", CACHE / f"{artifact}.pom.xml")
+    source = HERE / "poms" / f"{artifact}.xml"
     copy = ["dependency:copy-dependencies", f"-DoutputDirectory={target}", "-DincludeScope=runtime"]
+    if not source.exists():
+        source = HERE / "poms" / "kafka.xml"
+        copy.append(f"-Dkafka.version={artifact.removeprefix('kafka-')}")
+    pom = shutil.copy(source, CACHE / f"{artifact}.pom.xml")
     step(["mvn", "-q", "-B", "-f", str(pom), *copy])
     (target / "complete").touch()
 
@@ -202,6 +206,8 @@ def formatted_folder(jars_dir: Path) -> Path:
         fresh = jars_dir / f"formatted.{os.getpid()}"
         addresses = {
             "listeners": "PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2",
+            "advertised.listeners": "PLAINTEXT://127.0.0.1:1",
+            "listener.security.protocol.map": PROTOCOL_MAP,
             "controller.quorum.voters": "0@127.0.0.1:2",
         }
         settings = {**KRAFT, **addresses, "log.dirs": str(fresh)}
@@ -319,3 +325,15 @@ VERSIONS: dict[str, type[ApacheKafka]] = {
     kafka.version: kafka for kafka in (ApacheKafka, ApacheKafka43, ApacheKafkaWithZooKeeper)
 }
 NEWEST = ApacheKafka.version
+RELEASES = (
+    *("2.8.2", "3.0.2", "3.1.2", "3.2.3", "3.3.2", "3.4.1", "3.5.2", "3.6.2", "3.7.2", "3.8.1", "3.9.2"),
+    *("4.0.2", "4.1.2", "4.2.2", "4.3.1", "4.4.0"),
+)
+"""One patch release of each minor release that pykbroker can emulate."""
+
+
+def launcher(version: str, kraft: bool = False) -> type[ApacheKafka]:
+    """Return the class that starts this release: with ZooKeeper before 4.0, unless `kraft` is true."""
+    base = ApacheKafka if kraft or int(version.partition(".")[0]) >= 4 else ApacheKafkaWithZooKeeper
+    name = f"kafka-{version}"
+    return type(base.__name__, (base,), {"name": name, "version": version, "artifact": name})

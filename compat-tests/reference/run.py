@@ -1,6 +1,6 @@
 """Run Apache Kafka on free loopback ports and print its address; Ctrl-C or SIGTERM stops it and cleans up.
 
-python compat-tests/reference/run.py [--version 4.4.0] [--nodes 3] [--observable] [--set key=value ...] [--fast]
+python compat-tests/reference/run.py [--version 4.4.0] [--kraft] [--nodes 3] [--observable] [--set key=value ...] [--fast]
 
 With --observable further lines are the options that the conformance suite takes for its other listeners.
 """
@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from pykbroker_conformance.reference.cluster import KafkaCluster
-from pykbroker_conformance.reference.kafka import NEWEST, VERSIONS, ApacheKafka
+from pykbroker_conformance.reference.kafka import NEWEST, RELEASES, VERSIONS, ApacheKafka, launcher
 from pykbroker_conformance.reference.observable import CREDENTIALS
 
 
@@ -23,7 +23,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--version", choices=sorted(VERSIONS), default=NEWEST)
+    parser.add_argument("--version", choices=RELEASES, default=NEWEST)
+    parser.add_argument("--kraft", action="store_true", help="KRaft mode for a release before 4.0")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a broker setting")
     parser.add_argument(
         "--fast", action="store_true", help="1 GB heap and the whole compiler, for measurements"
@@ -33,6 +34,8 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.nodes > 1 and arguments.fast:
         parser.error("several nodes do not run for measurements")
+    if arguments.nodes > 1 and (arguments.kraft or arguments.version not in VERSIONS):
+        parser.error(f"--nodes works with {', '.join(VERSIONS)} and without --kraft")
     settings = dict(item.split("=", 1) for item in arguments.set)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     work_dir = Path(tempfile.mkdtemp(prefix="kafka-"))
@@ -40,7 +43,9 @@ def main() -> int:
     if arguments.nodes > 1:
         broker = KafkaCluster(work_dir, arguments.version, settings, arguments.observable, arguments.nodes)
     else:
-        broker = VERSIONS[arguments.version](work_dir, settings, arguments.fast, arguments.observable)
+        broker = launcher(arguments.version, arguments.kraft)(
+            work_dir, settings, arguments.fast, arguments.observable
+        )
     try:
         broker.start()
         print(broker.bootstrap, flush=True)

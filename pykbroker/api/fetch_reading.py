@@ -174,7 +174,10 @@ def read_one(
         if isolation != READ_ALL and (partition.has_doubt() or partition.is_cut_off()):
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"another broker may lead {partition} by now")
     if ctx.version < FIRST_WITH_ZSTD:
-        if partition.settings.compression_type == "zstd":
+        if (
+            partition.settings.compression_type == "zstd"
+            and ctx.broker.config.behavior.rejects_old_fetch_of_zstd_topic
+        ):
             raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
         if ctx.version < FIRST_WITH_BATCHES:
             if not partition.settings.message_downconversion_enable:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import GROUP_OPERATIONS, NOT_ASKED
+from pykbroker.api.operations import NOT_ASKED, group_operations
 from pykbroker.core.controller.duplicate_names import mentions
 from pykbroker.errors import ApiError, shortened
 from pykbroker.machine.turns import Turns
@@ -62,7 +62,7 @@ async def describe_groups(
     """kind: of the groups. question: for the coordinator of a group. row: what is told of a group, with the operations that
     its client may do; it may raise ApiError. takes_long: to write that down.
     """
-    operations = GROUP_OPERATIONS if request.include_authorized_operations else NOT_ASKED
+    operations = group_operations(ctx) if request.include_authorized_operations else NOT_ASKED
     rows = []
     turns = Turns(ctx.broker.clock)
     for group_id in await ctx.compute(list, mentions(request.group_ids)):

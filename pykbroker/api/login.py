@@ -27,6 +27,7 @@ import trio
 from pykbroker.api.bound_apis import Bound
 from pykbroker.api.context import Context
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.config.loading import protocol_on
 from pykbroker.errors import ApiError, shortened
 from pykbroker.machine.transport import Buffer
@@ -74,7 +75,7 @@ class Door:
         self._broker = broker
         self._inner = dispatcher
         self._offered = offered
-        self._dispatcher = Dispatcher(broker, self._handler)
+        self._dispatcher = new_dispatcher(broker, self._handler)
         self._logins: dict[Connection, Login] = {}
 
     # --- requests --------------------------------------------------------------------------------------------------

@@ -63,3 +63,8 @@ GROUP_OPERATIONS = bits(*MEANT[Kind.GROUP])
 CLUSTER_OPERATIONS = bits(*MEANT[Kind.CLUSTER])
 NOT_ASKED = -(2**31)
 """Stands for operations that the client did not ask for."""
+
+
+def group_operations(ctx: Context) -> int:
+    """Return the bits of GROUP_OPERATIONS that exist in the emulated release."""
+    return GROUP_OPERATIONS & ctx.broker.config.behavior.group_operations

@@ -11,7 +11,7 @@ import click
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, declarations, flag, option, options
-from pykbroker.cli.serve import READY_FD, ServeOptions, serve
+from pykbroker.cli.serve import EMULATE, READY_FD, ServeOptions, serve, with_emulation
 from pykbroker.program_log import LEVELS
 from pykbroker.text.words import same_name
 
@@ -105,6 +105,7 @@ def cluster(
         "DIR", "Broker N has DIR/N, the znodes lie in DIR/zk.", usual="./pykbroker-cluster"
     ),
     sets: tuple[str, ...] = option("--set NAME=VALUE", "A setting of all brokers."),
+    emulate: str | None = EMULATE,
     metrics: str | None = option(
         "[HOST:]PORT",
         "Serve /metrics, /ready and /live of the first broker there; the others take the next ports. [9308]",
@@ -126,6 +127,7 @@ def cluster(
     from pykbroker.cli.cluster.running import run
 
     program_log.configure(log_level)
+    sets = with_emulation(sets, emulate)
     return run(Plan(brokers, listen, data_dir, sets, log_level, kill_one, ready_fd, metrics, schema_registry))
 
 

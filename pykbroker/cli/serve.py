@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 INTERRUPTED = 130
 READY_FD = option("N", "When ready, write HOST:PORT and a newline to this file descriptor.", least=0)
+EMULATE = option("VERSION", "Behave like this Apache Kafka release, such as 3.9 (docs/emulation.md).")
 
 
 class ServeOptions(Options):
@@ -36,6 +37,7 @@ class ServeOptions(Options):
     broker_id: str | None = option("N", "Number of this broker. [0]")
     config: str | None = option("FILE", "A server.properties, as Kafka takes it.")
     set: tuple[str, ...] = option("NAME=VALUE", "One setting; may be given several times.")
+    emulate: str | None = EMULATE
     zookeeper: str | None = option(
         "HOST:PORT[,...]", "Join the cluster whose znodes are there (zookeeper.connect)."
     )
@@ -59,6 +61,11 @@ class ServeOptions(Options):
         default="info",
         among=("debug", "info", "warning", "error"),
     )
+
+
+def with_emulation(sets: Sequence[str], version: str | None) -> tuple[str, ...]:
+    """Return the arguments of --set, followed by the setting that --emulate stands for."""
+    return (*sets,) if version is None else (*sets, f"pykbroker.emulate={version}")
 
 
 def read_serve(arguments: Sequence[str]) -> ServeOptions | None:
@@ -102,7 +109,7 @@ def serve(options: ServeOptions) -> int:
     named = loading.Options(
         options.listen, options.data_dir, options.broker_id, options.zookeeper, options.metrics
     )
-    settings = loading.load(options.config, os.environ, options.set, named)
+    settings = loading.load(options.config, os.environ, with_emulation(options.set, options.emulate), named)
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
     tell_of_loopback(settings.config.is_set("listeners"))
     with loading.told_from(settings.origins):

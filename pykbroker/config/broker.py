@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from itertools import dropwhile
 from typing import TYPE_CHECKING
 
+from pykbroker.config.behavior import NATIVE
 from pykbroker.config.described import Described, Source, Synonym
 from pykbroker.config.setting import READ_ONLY, Setting, Table
 from pykbroker.config.tables import authorization, cluster, groups, log, network, plug_ins, sasl, tls
@@ -22,6 +23,8 @@ from pykbroker.config.values import TypedValues, Value, render
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from pykbroker.config.emulation import Release
 
 LISTENER_PREFIX = "listener.name."
 BROKER = Table(network.ROWS, log.ROWS, groups.ROWS, cluster.ROWS, authorization.ROWS, sasl.ROWS, tls.ROWS)
@@ -47,9 +50,21 @@ class BrokerConfig(TypedValues):
 
     given: what was given at start, name -> text, checked. default_dynamic and broker_dynamic: what AlterConfigs set
     for all brokers and for this one. Unknown names may stand in all three; they are described, and otherwise unused.
+
+    `release` is the Kafka release that pykbroker.emulate names, or None, and `behavior` is what follows from it. The
+    constructor raises ConfigError for a release that cannot be emulated.
     """
 
-    __slots__ = ("_rows", "_values", "broker_dynamic", "default_dynamic", "given", "topic_rows")
+    __slots__ = (
+        "_rows",
+        "_values",
+        "behavior",
+        "broker_dynamic",
+        "default_dynamic",
+        "given",
+        "release",
+        "topic_rows",
+    )
 
     def __init__(
         self,
@@ -64,6 +79,13 @@ class BrokerConfig(TypedValues):
         self._rows: dict[str, Described] = {}
         self.topic_rows: dict[str, Described] = {}
         """What `describe_topic` has told of topic settings that the topic leaves to the broker."""
+        self.release: Release | None = None
+        self.behavior = NATIVE
+        if given.get("pykbroker.emulate", "").strip():
+            from pykbroker.config.emulation import emulated_release  # keeps it out of a normal startup
+
+            self.release = emulated_release(given)
+            self.behavior = self.release.behavior
 
     # --- values ------------------------------------------------------------------------------------------------
 
@@ -110,7 +132,10 @@ class BrokerConfig(TypedValues):
         for values, source in self._sources():
             if name in values:
                 return values[name], source
-        return BROKER[name].default, Source.DEFAULT
+        return self._default(name), Source.DEFAULT
+
+    def _default(self, name: str) -> str | None:
+        return self.behavior.defaults.get(name, BROKER[name].default)
 
     def _sources(self) -> tuple[tuple[Mapping[str, str], Source], ...]:
         return (
@@ -158,7 +183,7 @@ class BrokerConfig(TypedValues):
     def _described_names(self) -> Iterator[str]:
         given = {name for values, _ in self._sources() for name in values}
         for name in BROKER:
-            if name in given or not BROKER[name].internal:
+            if name in given or not (BROKER[name].internal or name in self.behavior.absent_settings):
                 yield name
         yield from sorted(name for name in given if name not in BROKER)
 
@@ -207,9 +232,9 @@ class BrokerConfig(TypedValues):
             if member in values
         ]
         for member in family:
-            setting = BROKER[member]
-            if setting.default is not None:
-                found.append(Synonym(member, self._told(setting, setting.default), Source.DEFAULT))
+            default = self._default(member)
+            if default is not None:
+                found.append(Synonym(member, self._told(BROKER[member], default), Source.DEFAULT))
         return tuple(dropwhile(lambda synonym: synonym.name != name, found))
 
     def _told(self, setting: Setting, text: str) -> str | None:

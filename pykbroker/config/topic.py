@@ -97,7 +97,12 @@ def describe_topic(
     broker: BrokerConfig, overrides: Mapping[str, str], names: Iterable[str] | None = None
 ) -> list[Described]:
     """DescribeConfigs of a topic. names: None or empty for all; unknown ones are left out."""
-    return [_describe(broker, overrides, name) for name in described_names(TOPIC, overrides, names)]
+    known = broker.behavior.topic_settings
+    return [
+        _describe(broker, overrides, name)
+        for name in described_names(TOPIC, overrides, names)
+        if known is None or name in known or name in overrides
+    ]
 
 
 def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
@@ -137,8 +142,11 @@ def checked_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -
     values that contradict each other.
     """
     overrides = without_nulls("topic", configs)
+    known = broker.behavior.topic_settings
     for name, value in overrides.items():
         check_override(name, value)
+        if known is not None and name not in known and not TOPIC[name].internal:
+            raise invalid(f"Unknown topic config name: {name} ({broker.release} does not have it)")
     least = topic_value(broker, overrides, "min.compaction.lag.ms")
     most = topic_value(broker, overrides, "max.compaction.lag.ms")
     assert isinstance(least, int)

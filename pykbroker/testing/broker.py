@@ -64,7 +64,8 @@ class Broker:
     settings: by Kafka's names; numbers and booleans may be Python's. data_dir: where its data lie, which the next broker may
     find there; None: in memory.
     port: 0 picks one. sasl, tls, users: how clients have to log in (logins.py), which `client_settings` tells them. name:
-    stands in the lines of the log that are about it. Raises: StartError (ConfigError for a wrong value), ValueError.
+    stands in the lines of the log that are about it. emulate: the Apache Kafka release to behave like, such as "3.9".
+    Raises: StartError (ConfigError for a wrong value), ValueError.
 
     clock: its time, which `clock.advance(days=7)` moves on. requests: what clients have asked. faults: what is to go
     wrong, as `broker.faults.on(api="Produce", nth=3).fail("NOT_LEADER_OR_FOLLOWER")`.
@@ -80,9 +81,11 @@ class Broker:
         tls: bool = False,
         users: Mapping[str, str] | None = None,
         name: str | None = None,
+        emulate: str | None = None,
     ) -> None:
         self._thread = "pykbroker" if name is None else f"{NAMED_BROKER}{name}"
         given = {name_of(name): value for name, value in settings_as_text(settings).items()}
+        given |= settings_as_text({"pykbroker.emulate": emulate})
         warn_of_unknown(given)
         self._protection = protection(sasl, tls, users)
         own = {"listeners": f"{self._protection.protocol}://{HOST}:{port}"} | self._protection.settings()

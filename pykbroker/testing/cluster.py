@@ -80,7 +80,7 @@ def between_brokers(protocol: str) -> dict[str, str]:
 
 
 class Cluster:
-    """brokers: by their ids, 0 and up. settings: of all of them, by Kafka's names. sasl, tls, users: as Broker has them.
+    """brokers: by their ids, 0 and up. settings: of all of them, by Kafka's names. sasl, tls, users, emulate: as in Broker.
 
     Raises: StartError, TypeError, ValueError.
     """
@@ -93,6 +93,7 @@ class Cluster:
         sasl: str | None = None,
         tls: bool = False,
         users: Mapping[str, str] | None = None,
+        emulate: str | None = None,
     ) -> None:
         check_type(int, count=count)
         if count < 1:
@@ -112,7 +113,7 @@ class Cluster:
             for number in range(count):
                 own = {"broker.id": str(number), "zookeeper.connect": self._store.address}
                 wanted = shared | own | dict(settings or {})
-                self.brokers.append(Broker(wanted, sasl=sasl, tls=tls, users=users))
+                self.brokers.append(Broker(wanted, sasl=sasl, tls=tls, users=users, emulate=emulate))
         except BaseException:
             self.stop()
             raise

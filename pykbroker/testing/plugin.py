@@ -39,10 +39,11 @@ PEERS = re.compile(r"broker-\d+-")
 PACKAGES = ("pykbroker", "wire", "zk")
 
 MARKER = (
-    "kafka(settings, sasl, tls, users): a broker of its own for this test, with these settings by Kafka's names, and with"
-    " this login"
+    "kafka(settings, sasl, tls, users, emulate): give this test its own broker, with these Kafka settings, this"
+    " authentication and the behavior of this Kafka release"
 )
 LOGIN = ("sasl", "tls", "users")
+EMULATE = "pykbroker.emulate"
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -50,6 +51,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini(
         "kafka_settings", "NAME=VALUE lines: settings of the broker of the Kafka fixtures", "linelist"
     )
+    parser.addini("kafka_emulate", "the Apache Kafka release that the Kafka fixtures emulate, such as 3.9")
 
 
 def leave_asserts_alone(pluginmanager: pytest.PytestPluginManager) -> None:
@@ -73,7 +75,7 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """The broker behind `kafka_broker`, for fixtures that live longer than a test. Nothing clears it for them."""
     from pykbroker.testing import Broker
 
-    with Broker(settings_of(request.config)) as broker:
+    with started(lambda: Broker(settings_of(request.config))) as broker:
         yield broker
 
 
@@ -114,7 +116,12 @@ def kafka_topic(kafka_broker: Broker, request: pytest.FixtureRequest) -> str:
 
 
 def settings_of(config: pytest.Config) -> dict[str, str]:
-    """Those in pytest.ini or pyproject.toml."""
+    """Return the broker settings that pytest.ini or pyproject.toml gives to all fixtures."""
+    version = config.getini("kafka_emulate")
+    return listed_settings(config) | ({EMULATE: version} if version else {})
+
+
+def listed_settings(config: pytest.Config) -> dict[str, str]:
     lines = config.getini("kafka_settings")
     if not lines:
         return {}
@@ -150,12 +157,17 @@ def marked(item: pytest.Item) -> Marked | None:
     found = Marked({}, {})
     for marker in reversed(markers):  # the closest last
         given: Mapping[str, object] = marker.kwargs.get("settings", {})
-        if marker.args or marker.kwargs.keys() - {"settings", *LOGIN} or not isinstance(given, Mapping):
+        if (
+            marker.args
+            or marker.kwargs.keys() - {"settings", "emulate", *LOGIN}
+            or not isinstance(given, Mapping)
+        ):
             pytest.fail(
-                "@pytest.mark.kafka takes settings={...}, sasl=..., tls=... and users={...}, and nothing else",
+                "@pytest.mark.kafka takes settings={...}, sasl=..., tls=..., users={...} and emulate=..., and nothing else",
                 pytrace=False,
             )
         found.settings.update(settings_as_text(given))
+        found.settings.update(settings_as_text({EMULATE: marker.kwargs.get("emulate")}))
         found.login.update({name: marker.kwargs[name] for name in LOGIN if name in marker.kwargs})
     return found
 

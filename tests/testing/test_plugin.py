@@ -169,7 +169,7 @@ def test_where_it_is_not_used_nothing_is_imported(pytester: pytest.Pytester) -> 
 
         def test_light():
             ours = {name for name in sys.modules if name.partition(".")[0] in ("pykbroker", "wire", "zk")}
-            assert ours == {"pykbroker", "pykbroker.testing", "pykbroker.testing.plugin"}
+            assert ours == {"pykbroker", "pykbroker.name_clashes", "pykbroker.testing", "pykbroker.testing.plugin"}
         """
     )
     run(pytester).assert_outcomes(passed=1)

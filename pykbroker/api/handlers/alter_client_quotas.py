@@ -5,11 +5,12 @@ Every broker may be asked. When it is answered, the quotas are in force on this 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from pykbroker.api.context import Context
+from pykbroker.api.quota_order import ordered
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.quota_entities import IP, Change, Entity, changed, path_of
 from pykbroker.errors import ApiError
@@ -38,7 +39,7 @@ async def handle(ctx: Context, request: AlterClientQuotasRequest) -> AlterClient
     for each in wanted:
         await turns.others()
         outcome.append(await alter(ctx, each, request.validate_only))
-    return await ctx.compute(answer, wanted, outcome)
+    return await ctx.compute(answer, ctx, wanted, outcome)
 
 
 def entities(request: AlterClientQuotasRequest) -> list[Wanted]:
@@ -74,21 +75,24 @@ async def alter(ctx: Context, wanted: Wanted, validate_only: bool) -> ApiError |
     return None
 
 
-def answer(wanted: Iterable[Wanted], outcome: Iterable[ApiError | None]) -> AlterClientQuotasResponse:
+def answer(
+    ctx: Context, wanted: Iterable[Wanted], outcome: Iterable[ApiError | None]
+) -> AlterClientQuotasResponse:
+    order = ctx.broker.config.behavior.altered_entity_order
     return AlterClientQuotasResponse(
-        entries=[row(each.entity, error) for each, error in zip(wanted, outcome, strict=True)]
+        entries=[row(ordered(each.entity, order), error) for each, error in zip(wanted, outcome, strict=True)]
     )
 
 
-def row(entity: Mapping[str, str | None], error: ApiError | None) -> ResponseEntryData:
+def row(entity: Iterable[tuple[str, str | None]], error: ApiError | None) -> ResponseEntryData:
     return ResponseEntryData(
         error_code=0 if error is None else int(error.code),
         error_message=None if error is None else error.message or error.code.meaning,
-        entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity.items()],
+        entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
     )
 
 
-def refuse(_ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
+def refuse(ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
     """The answer to a request that failed as a whole."""
     wanted = entities(request)
-    return answer(wanted, [error] * len(wanted))
+    return answer(ctx, wanted, [error] * len(wanted))

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, TypeGuard
 
 from pykbroker.api.context import Context
+from pykbroker.config.behavior import Behavior
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.scram_users import (
@@ -41,7 +42,7 @@ Wanted = dict[str, Sequence[ScramChange] | ApiError]
 async def handle(
     ctx: Context, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    wanted = await ctx.compute(changes_of_users, request)
+    wanted = await ctx.compute(changes_of_users, request, ctx.broker.config.behavior)
     outcome = {}
     turns = Turns(ctx.broker.clock)
     for user, changes in wanted.items():
@@ -50,10 +51,11 @@ async def handle(
     return answer(outcome)
 
 
-def changes_of_users(request: AlterUserScramCredentialsRequest) -> Wanted:
+def changes_of_users(request: AlterUserScramCredentialsRequest, behavior: Behavior) -> Wanted:
     """Of a user with something wrong, or with a mechanism that stands there twice, nothing is changed."""
     rows: list[Row] = [*request.deletions, *request.upsertions]
     twice = {user for user, _ in repeated((row.name, row.mechanism) for row in rows)}
+    too_many = () if behavior.accepts_two_scram_mechanisms else repeated(row.name for row in rows)
     wanted: dict[str, list[ScramChange] | ApiError] = {}
     for row in rows:
         user = row.name
@@ -64,18 +66,27 @@ def changes_of_users(request: AlterUserScramCredentialsRequest) -> Wanted:
             if user in twice:
                 message = "The request has a mechanism of this user more than once."
                 raise ApiError(ErrorCode.DUPLICATE_RESOURCE, message)
-            before.append(change_of(row))
+            if user in too_many:
+                message = "A request can change only one mechanism of a user; send one request for each."
+                raise ApiError(ErrorCode.DUPLICATE_RESOURCE, message)
+            before.append(change_of(row, behavior))
         except ApiError as error:
             wanted[user] = error
     return dict(wanted)
 
 
-def change_of(row: Row) -> ScramChange:
+def change_of(row: Row, behavior: Behavior) -> ScramChange:
     """Raises: ApiError."""
     if not row.name:
         raise unacceptable("A user has a name.")
     if is_upsertion(row):
-        return insertion(row.mechanism, bytes(row.salt), bytes(row.salted_password), row.iterations)
+        return insertion(
+            row.mechanism,
+            bytes(row.salt),
+            bytes(row.salted_password),
+            row.iterations,
+            behavior.checks_salted_password_length,
+        )
     return ScramChange(mechanism_of(row.mechanism), None)
 
 

@@ -11,6 +11,7 @@ bootstrap addresses (KIP-1242).
 from __future__ import annotations
 
 import struct
+from collections.abc import Mapping
 
 from pykbroker.api.context import Context
 from pykbroker.api.served_versions import APIS, BY_KEY
@@ -38,12 +39,25 @@ def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
     """Raises nothing: an error has an answer without ranges, and the connection goes on."""
     if error := refusal(ctx, request):
         return ApiVersionsResponse(error_code=error)
-    response = ApiVersionsResponse(api_keys=announced(ctx.broker.telemetry is not None))
+    response = ApiVersionsResponse(api_keys=advertised_to(ctx))
     if ctx.version >= FIRST_WITH_FEATURES:
         name, version = request.client_software_name, request.client_software_version
         ctx.software = name[:LONGEST_NAME], version[:LONGEST_NAME]
         add_features(ctx, response)
     return response
+
+
+def advertised_to(ctx: Context) -> list[ApiVersion]:
+    release, with_telemetry = ctx.broker.config.release, ctx.broker.telemetry is not None
+    if release is None:
+        return announced(with_telemetry)
+    from pykbroker.api.emulated_versions import advertised_versions
+
+    return [
+        ApiVersion(api_key=key, min_version=lowest, max_version=highest)
+        for key, (lowest, highest) in advertised_versions(ctx.broker, release).items()
+        if with_telemetry or key not in TELEMETRY
+    ]
 
 
 def announced(with_telemetry: bool) -> list[ApiVersion]:
@@ -59,19 +73,27 @@ def announced(with_telemetry: bool) -> list[ApiVersion]:
 def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
     from pykbroker.core.cluster.features import HIGHEST, LOWEST
 
-    broker = ctx.broker
-    levels = {name: broker.feature_level(name) for name in HIGHEST}
+    broker, release = ctx.broker, ctx.broker.config.release
+    supported: Mapping[str, tuple[int, int]]
+    levels: Mapping[str, int]
+    if release is None:
+        supported = {name: (LOWEST, highest) for name, highest in HIGHEST.items()}
+        levels = {name: broker.feature_level(name) for name in HIGHEST}
+    else:
+        from pykbroker.api.emulated_versions import finalized_levels
+
+        supported, levels = release.supported_features, finalized_levels(broker, release)
     response.finalized_features_epoch = broker.config.integer("pykbroker.features.epoch")
     response.finalized_features = [
         FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
         for name, level in levels.items()
         if level
     ]
-    if ctx.version >= FIRST_WITH_LEVEL_0:
-        response.supported_features = [
-            SupportedFeatureKey(name=name, min_version=LOWEST, max_version=highest)
-            for name, highest in HIGHEST.items()
-        ]
+    response.supported_features = [
+        SupportedFeatureKey(name=name, min_version=lowest, max_version=highest)
+        for name, (lowest, highest) in supported.items()
+        if lowest or ctx.version >= FIRST_WITH_LEVEL_0
+    ]
 
 
 def refusal(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:

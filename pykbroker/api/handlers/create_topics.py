@@ -102,10 +102,11 @@ def _created(
 
 
 def _settings(ctx: Context, topic: TopicImage) -> list[CreatableTopicConfigs]:
+    as_given = {} if ctx.broker.config.behavior.normalizes_created_configs else topic.config
     return [
         CreatableTopicConfigs(
             name=each.name,
-            value=each.value,
+            value=as_given.get(each.name, each.value),
             read_only=each.read_only,
             config_source=int(each.source),
             is_sensitive=each.sensitive,

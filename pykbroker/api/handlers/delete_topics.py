@@ -38,10 +38,11 @@ async def handle(ctx: Context, request: DeleteTopicsRequest) -> DeleteTopicsResp
     image: ClusterImage = ctx.broker.metadata.image
     refused, names, ids = await ctx.compute(_sort, image, request)
     outcome = await ctx.broker.controller.topics.delete(names, ids, ctx.changes_topics(FIRST_TO_KNOW_QUOTAS))
-    return await ctx.compute(_answer, image, refused, names, ids, outcome)
+    return await ctx.compute(_answer, ctx, image, refused, names, ids, outcome)
 
 
 def _answer(
+    ctx: Context,
     image: ClusterImage,
     refused: dict[Wanted, Refusal],
     names: Iterable[str],
@@ -50,7 +51,8 @@ def _answer(
 ) -> DeleteTopicsResponse:
     results = [_result(*refusal) for refusal in dict.fromkeys(refused.values())]
     for name, error in zip(names, outcome, strict=True):
-        topic = image.topics.get(name)
+        reports_id = name in ids or ctx.broker.config.behavior.reports_id_of_deleted_topic
+        topic = image.topics.get(name) if reports_id else None
         if name in ids and error is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             error = _unknown_id()  # somebody else was faster
         results.append(_result((name, ZERO_ID if topic is None else topic.topic_id), error))

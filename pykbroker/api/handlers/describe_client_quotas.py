@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import AtOnceOrLater, Context
+from pykbroker.api.quota_order import ordered
+from pykbroker.config.behavior import Behavior
 from pykbroker.core.security.quota_entities import Component, check_filter, matching
 from pykbroker.errors import ApiError
 from wire.messages.describe_client_quotas import (
@@ -19,22 +21,27 @@ FEW = 100  # entities that are looked through at once; more of them beside the l
 
 
 def handle(ctx: Context, request: DescribeClientQuotasRequest) -> AtOnceOrLater[DescribeClientQuotasResponse]:
-    configs = ctx.broker.metadata.image.configs
+    configs, behavior = ctx.broker.metadata.image.configs, ctx.broker.config.behavior
     if ctx.is_long or len(configs) > FEW:
-        return ctx.run_in_thread(describe, configs, request)
-    return describe(configs, request)
+        return ctx.run_in_thread(describe, configs, request, behavior)
+    return describe(configs, request, behavior)
 
 
 def describe(
-    configs: Mapping[str, Mapping[str, str]], request: DescribeClientQuotasRequest
+    configs: Mapping[str, Mapping[str, str]], request: DescribeClientQuotasRequest, behavior: Behavior
 ) -> DescribeClientQuotasResponse:
     """Raises: ApiError."""
     components = [Component(each.entity_type, each.match_type, each.match) for each in request.components]
     check_filter(components)
     entries = [
         EntryData(
-            entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity.items()],
-            values=[ValueData(key=key, value=value) for key, value in quotas.items()],
+            entity=[
+                EntityData(entity_type=kind, entity_name=name)
+                for kind, name in ordered(entity, behavior.described_entity_order)
+            ],
+            values=[
+                ValueData(key=key, value=value) for key, value in ordered(quotas, *behavior.quota_key_orders)
+            ],
         )
         for entity, quotas in matching(configs, components, request.strict)
     ]

@@ -16,7 +16,7 @@ from pykbroker.api.context import AtOnceOrLater, Context
 from pykbroker.config.topic import describe_topic
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.core.cluster.znodes import sanitize
-from pykbroker.core.controller.config_rules import Resource, check_broker_name
+from pykbroker.core.controller.config_rules import Resource, check_broker_name, check_resource_type
 from pykbroker.core.controller.duplicate_names import distinct, mentions
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -86,6 +86,7 @@ def _describe(
 ) -> list[DescribeConfigsResourceResult]:
     """Raises: INVALID_REQUEST, INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION."""
     kind, name, keys = resource.resource_type, resource.resource_name, resource.configuration_keys
+    check_resource_type(kind, ctx.broker.config)
     if kind == Resource.TOPIC:
         rows = _topic(ctx, name, keys)
     elif kind == Resource.BROKER:
@@ -102,7 +103,8 @@ def _describe(
             f"Unsupported resource type {kind}; described are 2 topics, 4 brokers, 8 broker loggers, 16 client metrics,"
             " 32 groups.",
         )
-    return [_row(each, request.include_synonyms, request.include_documentation) for each in rows]
+    with_is_default = ctx.broker.config.behavior.reports_is_default
+    return [_row(each, request, with_is_default) for each in rows]
 
 
 def _topic(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
@@ -155,18 +157,20 @@ def _loggers(ctx: Context, name: str, keys: Sequence[str] | None) -> list[Descri
     ]
 
 
-def _row(row: Described, with_synonyms: bool, with_documentation: bool) -> DescribeConfigsResourceResult:
+def _row(
+    row: Described, request: DescribeConfigsRequest, with_is_default: bool
+) -> DescribeConfigsResourceResult:
     result = DescribeConfigsResourceResult(
         name=row.name,
         value=row.value,
         read_only=row.read_only,
-        is_default=row.source == DEFAULT,
+        is_default=with_is_default and row.source == DEFAULT,
         config_source=int(row.source),
         is_sensitive=row.sensitive,
         config_type=row.type_code,
-        documentation=row.doc if with_documentation else None,
+        documentation=row.doc if request.include_documentation else None,
     )
-    if with_synonyms:
+    if request.include_synonyms:
         result.synonyms = [
             DescribeConfigsSynonym(name=each.name, value=each.value, source=int(each.source))
             for each in row.synonyms

@@ -7,7 +7,7 @@ v3: authorized operations on request. v4: instance ids. v5: flexible. v6: error 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import GROUP_OPERATIONS, NOT_ASKED
+from pykbroker.api.operations import NOT_ASKED, group_operations
 from pykbroker.core.controller.duplicate_names import mentions
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import DescribeGroup, GroupDescription
@@ -26,7 +26,7 @@ UNKNOWN_IS_AN_ERROR = 6
 
 async def handle(ctx: Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse:
     version = ctx.version
-    operations = GROUP_OPERATIONS if request.include_authorized_operations else NOT_ASKED
+    operations = group_operations(ctx) if request.include_authorized_operations else NOT_ASKED
     described = []
     turns = Turns(ctx.broker.clock)
     for group_id in await ctx.compute(list, mentions(request.groups)):

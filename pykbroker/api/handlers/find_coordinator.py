@@ -1,7 +1,7 @@
 """FindCoordinator (key 10): which broker looks after a group or a transactional id.
 
 The topic that holds their state is created by the first who asks, and the answer waits for it; Kafka answers
-COORDINATOR_NOT_AVAILABLE and has the client ask again for a second or two.
+COORDINATOR_NOT_AVAILABLE and has the client ask again for a second or two. An emulation returns that error once.
 
 Key types: 0 group; 1 transaction; 2 a partition of a share group, GROUP:TOPIC ID:PARTITION. v1: key type, error message. v3:
 flexible. v4: many keys at once (KIP-699). v6: share groups (KIP-932).
@@ -40,6 +40,8 @@ async def create_and_answer(
     ctx: Context, request: FindCoordinatorRequest, topic: str
 ) -> FindCoordinatorResponse:
     await ctx.broker.controller.topic_auto_creation.ensure_coordinators(topic)
+    if not ctx.broker.config.behavior.waits_for_coordinator:
+        raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
     return await ctx.compute(answer, ctx, request)
 
 

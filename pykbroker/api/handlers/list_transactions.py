@@ -30,10 +30,14 @@ async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransact
     pattern = await ctx.run_in_thread(compiled, expression) if expression else None
     shards = await ctx.broker.transactions.submit_to_all(ListTransactions())
     now_ms = ctx.broker.clock.now_ms()
-    began_by_ms = now_ms - request.duration_filter if request.duration_filter >= 0 else None
     states = await ctx.compute(distinct, request.state_filters)
     producers = await ctx.compute(distinct, request.producer_id_filters)
-    rows = chosen(shards, states, producers, began_by_ms, pattern)
+    # An ID that never began a transaction has the start time -1.
+    earliest_ms = -1 if ctx.broker.config.behavior.lists_idle_transactions else 0
+    started_ms = (
+        range(earliest_ms, now_ms - request.duration_filter) if request.duration_filter >= 0 else None
+    )
+    rows = chosen(shards, states, producers, started_ms, pattern)
     return ListTransactionsResponse(
         unknown_state_filters=await ctx.compute(unknown, states),
         transaction_states=await take_in_turns(ctx.broker.clock, rows),
@@ -48,7 +52,7 @@ def chosen(
     shards: Iterable[Iterable[Transaction]],
     states: Container[str],
     producers: Container[int],
-    began_by_ms: int | None,
+    started_ms: range | None,
     pattern: Pattern | None,
 ) -> Steps[list[TransactionState]]:
     """Rows of those that the request asks for; what is empty or None asks for all."""
@@ -59,7 +63,7 @@ def chosen(
             if (
                 (not states or each.state.label in states)
                 and (not producers or each.producer.id in producers)
-                and (began_by_ms is None or 0 <= each.started_ms < began_by_ms)
+                and (started_ms is None or each.started_ms in started_ms)
                 and (pattern is None or (yield from pattern.matches(each.transactional_id)))
             ):
                 row = TransactionState(

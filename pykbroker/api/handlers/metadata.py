@@ -2,7 +2,7 @@
 
 It answers from one image and waits for nothing, unless a named topic is missing and may be created: then it is created
 first and stands whole in this very answer (Kafka answers LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION and lets the
-client ask again, which works here too).
+client ask again, and so does an emulation).
 
 What is built for a topic is kept with the image, since clients ask the same again and again. An answer about many topics is
 made beside the loop.
@@ -129,11 +129,15 @@ async def _create(ctx: Context, request: MetadataRequest, found: Incomplete) -> 
     refused = await ctx.broker.controller.topic_auto_creation.create(missing)
     image: ClusterImage = ctx.broker.metadata.image
     charge = ctx.changes_topics(told_since=NEVER)
+    error_after_creation = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
     for name in missing:
         topic = image.topics.get(name)
         if topic is not None:
-            topics.append(topic)
             charge(len(topic.partitions))
+            if error_after_creation:
+                errors.append(_error(error_after_creation, name))
+            else:
+                topics.append(topic)
         else:
             code = refused.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             errors.append(_error(told("Metadata", ctx.version, code), name))

@@ -13,6 +13,7 @@ from pykbroker.api.from_controller import asking_store
 from pykbroker.api.offset_commits import Codes, OffsetCommitQuestion, refused, resolve, rows
 from pykbroker.core.groups.commands import CommitOffsets, OffsetToCommit
 from pykbroker.errors import ApiError
+from wire.errors import ErrorCode
 from wire.messages.offset_commit import (
     OffsetCommitRequest,
     OffsetCommitResponse,
@@ -37,7 +38,7 @@ def handle(ctx: Context, request: OffsetCommitRequest) -> AtOnceOrLater[OffsetCo
         ctx.broker.groups,
         request.group_id,
         command_of(ctx, request, asked.offsets),
-        lambda result: answer(request, asked.answered(told_each("OffsetCommit", ctx.version, result))),
+        lambda result: answer(request, asked.answered(client_codes(ctx, result))),
     )
 
 
@@ -48,8 +49,15 @@ async def commit_many(ctx: Context, request: OffsetCommitRequest) -> OffsetCommi
     if asked.offsets:
         command = command_of(ctx, request, asked.offsets)
         result = await ctx.broker.groups.submit(request.group_id, command)
-        await ctx.run_in_thread(asked.answered, told_each("OffsetCommit", ctx.version, result))
+        await ctx.run_in_thread(asked.answered, client_codes(ctx, result))
     return await ctx.run_in_thread(answer, request, asked.codes)
+
+
+def client_codes(ctx: Context, result: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
+    """Translate the coordinator's result into the error codes of this request version and Kafka release."""
+    if result is ErrorCode.GROUP_ID_NOT_FOUND:
+        result = ErrorCode(ctx.broker.config.behavior.unknown_group_commit_error)
+    return told_each("OffsetCommit", ctx.version, result)
 
 
 def command_of(ctx: Context, request: OffsetCommitRequest, wanted: list[OffsetToCommit]) -> CommitOffsets:

@@ -25,9 +25,10 @@ def handle(ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse
         ctx.complain(
             ctx.connection, f"{ctx.connection.peer} wants to log in by {request.mechanism[:40]!r}", reason
         )
-        answer.mechanisms = [
-            "none",
-            " since this port has no logins",
-            f" so set security.protocol={protocol}",
-        ]
+        if ctx.broker.config.behavior.explains_missing_sasl:
+            answer.mechanisms = [
+                "none",
+                " since this port has no logins",
+                f" so set security.protocol={protocol}",
+            ]
     return answer

@@ -7,6 +7,8 @@ for all. A refusal is a code for the whole request in every version, as in Kafka
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from pykbroker.api.context import Context
 from pykbroker.core.cluster.features import SAFE_DOWNGRADE, SETTINGS, UPGRADE, Update, check_update
 from pykbroker.core.controller.config_changes import ConfigChange, Operation
@@ -21,6 +23,9 @@ from wire.messages.update_features import (
     UpdateFeaturesResponse,
 )
 
+if TYPE_CHECKING:
+    from pykbroker.config.emulation import Release
+
 EPOCH = "pykbroker.features.epoch"
 
 
@@ -29,6 +34,8 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
     updates = await ctx.compute(wanted, ctx.version, request)
     changed = {}
     for update in updates:
+        if config.release is not None and is_fixed(update, config.release):
+            continue
         setting = SETTINGS.get(update.feature)
         level = 0 if setting is None else config.integer(setting)
         check_update(update, level)
@@ -43,6 +50,24 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
             raise error
     results = [UpdatableFeatureResult(feature=update.feature, error_message=None) for update in updates]
     return UpdateFeaturesResponse(results=results, error_message=None)
+
+
+def is_fixed(update: Update, release: Release) -> bool:
+    """Return whether the update repeats the level of a feature that an emulation reports but cannot change.
+
+    Raises:
+        ApiError: The release does not support this level, or the update would change such a feature.
+    """
+    feature, level, _ = update
+    lowest, highest = release.supported_features.get(feature, (0, -1))
+    if not lowest <= level <= highest:
+        problem = f"{release} does not support it"
+    elif feature not in SETTINGS and level != release.finalized_features.get(feature, 0):
+        problem = "an emulation cannot change this feature"
+    else:
+        return feature not in SETTINGS
+    message = f"Invalid update version {level} for feature {feature}: {problem}."
+    raise ApiError(ErrorCode.INVALID_UPDATE_VERSION, message)
 
 
 def wanted(version: int, request: UpdateFeaturesRequest) -> list[Update]:

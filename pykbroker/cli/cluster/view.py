@@ -16,7 +16,7 @@ from pykbroker.server.peers.peer import Peer, PeerRequest
 from pykbroker.text.addresses import split_address
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
-METADATA = PeerRequest(MetadataRequest, MetadataResponse, 12)
+METADATA = PeerRequest(MetadataRequest, MetadataResponse, 9)  # every emulated release accepts this version
 CLIENT_ID = "pykbroker-cluster"
 LOOK_AGAIN_S = 0.03
 

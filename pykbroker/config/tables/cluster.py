@@ -43,6 +43,8 @@ pykbroker.streams.version | short 1 | 0..1 | cluster-wide | used
     Level of the feature streams.version; with 1 there are streams groups (KIP-1071).
 pykbroker.share.version | short 2 | 0..2 | cluster-wide | used
     Level of the feature share.version; 1: there are share groups (KIP-932). 2: they have dead letters (KIP-1191).
+pykbroker.emulate | string null |  | read-only | used
+    The Apache Kafka release to emulate, such as 3.9: its API versions, features and client-visible behavior.
 pykbroker.cluster.id | string null |  | read-only | used
     Id of a cluster that begins with this start; one that is there keeps its own.
 pykbroker.create.topics | list null |  | read-only | used

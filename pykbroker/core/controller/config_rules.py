@@ -58,6 +58,7 @@ class Planned(NamedTuple):
 def plan_alteration(image: ClusterImage, wanted: Alteration, broker_id: int, config: BrokerConfig) -> Planned:
     """Raises: INVALID_REQUEST, INVALID_CONFIG, INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION."""
     check_changes(wanted.changes)
+    check_resource_type(wanted.kind, config)
     if wanted.kind == Resource.TOPIC:
         return _topic(image, wanted, config)
     if wanted.kind == Resource.BROKER:
@@ -67,6 +68,14 @@ def plan_alteration(image: ClusterImage, wanted: Alteration, broker_id: int, con
     if wanted.kind == Resource.CLIENT_METRICS:
         return _client_metrics(image, wanted)
     raise _invalid_request(f"Unknown resource type {wanted.kind}")
+
+
+def check_resource_type(kind: int, config: BrokerConfig) -> None:
+    """Raise INVALID_REQUEST for a type of resource that the emulated release cannot configure."""
+    if (kind == Resource.GROUP and not config.behavior.has_group_configs) or (
+        kind == Resource.CLIENT_METRICS and not config.behavior.has_client_metrics_configs
+    ):
+        raise _invalid_request(f"Unsupported resource type {Resource(kind).name} in {config.release}")
 
 
 def _topic(image: ClusterImage, wanted: Alteration, config: BrokerConfig) -> Planned:
@@ -80,7 +89,7 @@ def _topic(image: ClusterImage, wanted: Alteration, config: BrokerConfig) -> Pla
         raise _invalid_request("Default topic resources are not allowed.")
     invalid = invalid_topic_name(wanted.name)
     if invalid is not None:
-        raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
+        raise ApiError(ErrorCode(config.behavior.illegal_topic_config_error), invalid)
     checked = topic_config_check(config)(changed)
     if topic is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{wanted.name}' does not exist.")

@@ -11,6 +11,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from pykbroker.config.behavior import NATIVE, Behavior
 from pykbroker.core.cluster.cordoned import racks_for_new_partitions
 from pykbroker.core.cluster.image import NOTHING, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC, invalid_topic_name
@@ -52,10 +53,11 @@ class NewPartitions(NamedTuple):
 
 
 class Defaults(NamedTuple):
-    """What -1 stands for: num.partitions and default.replication.factor."""
+    """What -1 stands for: num.partitions and default.replication.factor. behavior: of the emulated release."""
 
     partitions: int
     replication_factor: int
+    behavior: Behavior = NATIVE
 
     def asked(self, topic: NewTopic) -> int:
         """How many partitions the topic asks for."""
@@ -77,6 +79,12 @@ def plan_topic(
     Raises: INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_CONFIG, INVALID_REQUEST, INVALID_PARTITIONS,
     INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT.
     """
+    if (
+        defaults.behavior.checks_partition_count_first
+        and not topic.assignments
+        and topic.name not in image.topics
+    ):
+        _check_partition_count(topic.partitions)
     check_name(image, topic.name)
     config = check(topic.config)
     if topic.assignments:
@@ -132,21 +140,31 @@ def _chosen_replicas(image: ClusterImage, topic: NewTopic, defaults: Defaults, d
             ErrorCode.INVALID_REPLICATION_FACTOR,
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
-    if count != USE_DEFAULT and count <= 0:
-        raise ApiError(
-            ErrorCode.INVALID_PARTITIONS,
-            "Number of partitions was set to an invalid non-positive value. Ask for 1 or more, or -1 for the default.",
-        )
+    _check_partition_count(count)
     return _spread(
         image,
         defaults.partitions if count == USE_DEFAULT else count,
         defaults.replication_factor if factor == USE_DEFAULT else factor,
         draw,
+        defaults.behavior,
     )
 
 
+def _check_partition_count(count: int) -> None:
+    if count != USE_DEFAULT and count <= 0:
+        raise ApiError(
+            ErrorCode.INVALID_PARTITIONS,
+            "Number of partitions was set to an invalid non-positive value. Ask for 1 or more, or -1 for the default.",
+        )
+
+
 def _spread(
-    image: ClusterImage, count: int, factor: int, start: Callable[[int], int], first_partition: int = 0
+    image: ClusterImage,
+    count: int,
+    factor: int,
+    start: Callable[[int], int],
+    behavior: Behavior,
+    first_partition: int = 0,
 ) -> list[Replicas]:
     """Replicas on brokers that are there; those that are away get some only where these are too few.
 
@@ -154,7 +172,7 @@ def _spread(
     """
     racks = racks_for_new_partitions(image)
     missing = max(factor - len(racks), 0) if racks else 0
-    away = sorted(away_brokers(image)) if missing else []
+    away = sorted(away_brokers(image)) if missing and behavior.assigns_offline_brokers else []
     if missing > len(away):
         missing = 0  # that is refused
     replicas = assign_replicas(
@@ -244,7 +262,10 @@ def _bad_assignment(message: str) -> ApiError:
 
 
 def plan_partitions(
-    image: ClusterImage, wanted: NewPartitions, most: int = MAX_NEW_PARTITIONS_PER_REQUEST
+    image: ClusterImage,
+    wanted: NewPartitions,
+    most: int = MAX_NEW_PARTITIONS_PER_REQUEST,
+    behavior: Behavior = NATIVE,
 ) -> tuple[TopicImage, tuple[PartitionImage, ...]]:
     """The topic as it will be, and the added partitions. most: how many may be added.
 
@@ -270,7 +291,7 @@ def plan_partitions(
         )
     if count - have > most:
         raise too_many_partitions()
-    replicas = _added_replicas(image, topic, count - have, wanted.assignments)
+    replicas = _added_replicas(image, topic, count - have, wanted.assignments, behavior)
     lives = lives_of(image.brokers)
     added = tuple(new_partition(have + index, each, lives) for index, each in enumerate(replicas))
     return topic._replace(partitions=topic.partitions + added), added
@@ -285,7 +306,11 @@ def too_many_partitions() -> ApiError:
 
 
 def _added_replicas(
-    image: ClusterImage, topic: TopicImage, count: int, assignments: Sequence[Replicas] | None
+    image: ClusterImage,
+    topic: TopicImage,
+    count: int,
+    assignments: Sequence[Replicas] | None,
+    behavior: Behavior,
 ) -> Sequence[Replicas]:
     factor = len(topic.partitions[0].replicas)
     racks = racks_for_new_partitions(image)
@@ -301,4 +326,4 @@ def _added_replicas(
         return assignments
     first = topic.partitions[0].replicas[0]
     start = next((place for place, broker in enumerate(sorted(racks)) if broker >= first), 0)
-    return _spread(image, count, factor, lambda _: start, len(topic.partitions))
+    return _spread(image, count, factor, lambda _: start, behavior, len(topic.partitions))

@@ -32,12 +32,19 @@ def mechanism_of(number: int) -> str:
     return MECHANISM_IDS[number]
 
 
-def insertion(number: int, salt: bytes, salted: bytes, iterations: int) -> ScramChange:
-    """salted: the salted password, from which the client has made nothing else. Raises: ApiError."""
+def insertion(
+    number: int, salt: bytes, salted: bytes, iterations: int, checks_length: bool = True
+) -> ScramChange:
+    """Return the change that stores a salted password.
+
+    Raises:
+        ApiError: The mechanism is unknown, or the credential is unacceptable. Without `checks_length`, a salted password
+            of any length but 0 is acceptable.
+    """
     mechanism = mechanism_of(number)
     if not LEAST_ITERATIONS <= iterations <= MOST_ITERATIONS:
         raise unacceptable(f"{LEAST_ITERATIONS} to {MOST_ITERATIONS} iterations are allowed.")
-    if not salt or len(salted) != KEY_BYTES[mechanism]:
+    if not salt or not salted or (checks_length and len(salted) != KEY_BYTES[mechanism]):
         raise unacceptable(
             f"{mechanism} needs a salt, and a salted password of {KEY_BYTES[mechanism]} bytes."
         )

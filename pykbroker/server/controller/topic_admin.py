@@ -146,7 +146,9 @@ class TopicAdmin:
         changes, with room for others in between.
         """
         config = self._config()
-        defaults = Defaults(config.integer("num.partitions"), config.integer("default.replication.factor"))
+        defaults = Defaults(
+            config.integer("num.partitions"), config.integer("default.replication.factor"), config.behavior
+        )
         if len(topics) > MAX_NEW_PARTITIONS_PER_REQUEST or (
             sum(map(defaults.asked, topics)) > MAX_NEW_PARTITIONS_PER_REQUEST
         ):
@@ -270,7 +272,7 @@ class TopicAdmin:
                     if results and len(results) % REFUSED_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
                     try:
-                        topic, added = plan_partitions(image, each, budget)
+                        topic, added = plan_partitions(image, each, budget, self._config().behavior)
                         if not validate_only:
                             charge(len(added))
                             await self._make_logs(topic, added, logs)

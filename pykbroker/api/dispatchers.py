@@ -1,0 +1,20 @@
+"""Choose the dispatcher that fits a broker's settings."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pykbroker.api.bound_apis import Around
+from pykbroker.api.dispatch import Dispatcher
+
+if TYPE_CHECKING:
+    from pykbroker.api.services import Services
+
+
+def new_dispatcher(broker: Services, *around: Around) -> Dispatcher:
+    """Return a dispatcher for pykbroker's own API versions, or for those of the emulated release."""
+    if broker.config.release is None:
+        return Dispatcher(broker, *around)
+    from pykbroker.api.emulated_versions import EmulatingDispatcher  # keeps it out of a normal startup
+
+    return EmulatingDispatcher(broker, *around)

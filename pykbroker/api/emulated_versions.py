@@ -1,0 +1,105 @@
+"""The API versions and features of an emulated Kafka release (`pykbroker.emulate`).
+
+Clients get the versions that both the release and pykbroker support, so nothing incomplete is advertised. Any other version
+closes the connection, as it does in Kafka. The brokers of a cluster keep using pykbroker's own versions with each other.
+They are recognized by their client ID, which grants no permission: the authorizer checks their requests as always.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
+
+from pykbroker.api.bound_apis import API_VERSIONS, PRODUCE, Around, Bound
+from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.served_versions import APIS, BY_KEY
+from pykbroker.api.single_voter import QUORUM_APIS
+from pykbroker.core.cluster.features import SETTINGS
+from pykbroker.server.net.connection import ProtocolError
+from wire.errors import ErrorCode
+from wire.messages.api_versions import ApiVersion, ApiVersionsResponse
+
+if TYPE_CHECKING:
+    from pykbroker.api.context import Context
+    from pykbroker.api.services import Services
+    from pykbroker.config.emulation import Range, Release
+
+BROKER_CLIENT_ID = re.compile(r"broker-\d+-")
+FIRST_PRODUCE_WITH_BATCHES = 3
+
+
+def advertised_versions(broker: Services, release: Release) -> dict[int, Range]:
+    """Return the version range of each API key that the release and pykbroker have in common."""
+    found = {}
+    for api in APIS if broker.znodes.is_shared else sorted([*APIS, *QUORUM_APIS], key=lambda api: api.key):
+        lowest, highest = release.apis.get(api.name, (0, -1))
+        lowest, highest = max(lowest, api.lowest), min(highest, api.highest)
+        if lowest <= highest:
+            found[api.key] = lowest, highest
+    return found
+
+
+def finalized_levels(broker: Services, release: Release) -> Mapping[str, int]:
+    """Return the level of each feature of the release. Features that pykbroker cannot change keep the recorded level."""
+    return {
+        name: min(broker.feature_level(name), highest)
+        if name in SETTINGS
+        else release.finalized_features.get(name, 0)
+        for name, (_, highest) in release.supported_features.items()
+    }
+
+
+class EmulatingDispatcher(Dispatcher):
+    """A dispatcher that accepts only the request versions of the emulated release from clients."""
+
+    def __init__(self, broker: Services, *around: Around) -> None:
+        super().__init__(broker, *around)
+        assert broker.config.release is not None
+        self._release = broker.config.release
+        self._accepted = advertised_versions(broker, self._release)
+        if not self._release.behavior.accepts_message_sets:
+            self._accepted[PRODUCE] = FIRST_PRODUCE_WITH_BATCHES, self._accepted[PRODUCE][1]
+
+    def _bind(self, key: int, version: int) -> Bound | None:
+        lowest, highest = self._accepted.get(key, (0, -1))
+        if lowest <= version <= highest:
+            return super()._bind(key, version) if key in BY_KEY else self._bind_quorum_api(key, version)
+        if key == API_VERSIONS:
+            return self._unsupported_api_versions
+        bound = super()._bind(key, version)
+        assert bound is not None
+        problem = (
+            f"accepts only versions {lowest} to {highest}"
+            if key in self._accepted
+            else "does not have this API"
+        )
+        reason = f"it sent {bound.api.name} v{version}, but {self._release} {problem} (pykbroker.emulate)"
+        bound.handle = partial(handle_for_brokers, bound.handle, reason)
+        return bound
+
+    def _bind_quorum_api(self, key: int, version: int) -> Bound:
+        bound = Bound(next(api for api in QUORUM_APIS if api.key == key), version)
+        for around in self._around:
+            bound.handle = around(bound)
+        self._bound[key, version] = bound
+        return bound
+
+    @cached_property
+    def _unsupported_api_versions(self) -> Bound:
+        """Respond in version 0 with the range that the client can retry with (KIP-511)."""
+        lowest, highest = self._accepted[API_VERSIONS]
+        row = ApiVersion(api_key=API_VERSIONS, min_version=lowest, max_version=highest)
+        bound = Bound(BY_KEY[API_VERSIONS], 0)
+        bound.handle = lambda _ctx, _request: ApiVersionsResponse(
+            error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[row]
+        )
+        return bound
+
+
+def handle_for_brokers(handle: Callable[..., Any], reason: str, ctx: Context, request: Any) -> Any:
+    """Call the handler for another broker, and close the connection of any other client."""
+    if not BROKER_CLIENT_ID.match(ctx.client_id or ""):
+        raise ProtocolError(reason)
+    return handle(ctx, request)

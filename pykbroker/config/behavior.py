@@ -1,0 +1,85 @@
+"""Every client-visible decision that `pykbroker.emulate` changes, apart from API versions and features.
+
+The class attributes are pykbroker's own behavior. An emulation overrides them with what the real release did when it was
+recorded (`releases/*.json`, probed by compat-tests/reference/release_probes.py). Code reads `config.behavior` and never
+compares version numbers. A difference that prevents data loss, hangs or unauthorized access must not be added here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping, Sequence
+
+from wire.errors import ErrorCode
+
+
+class Behavior:
+    """The responses that vary between pykbroker and the releases of Kafka.
+
+    The name in brackets is the row of docs/differences.md.
+    """
+
+    # --- settings
+
+    defaults: Mapping[str, str] = {}
+    """Default values that replace those in the tables of settings. [compressed-records, transaction-version]"""
+    absent_settings: Container[str] = ()
+    """Broker settings that DescribeConfigs omits."""
+    topic_settings: Container[str] | None = None
+    """The topic settings that exist, or None for all that pykbroker knows."""
+    has_group_configs = True
+    """Whether the config APIs accept groups as resources. [as-the-newer-kafka]"""
+    has_client_metrics_configs = True
+    """Whether the config APIs accept client metrics subscriptions as resources."""
+    reports_is_default = True
+    """Whether DescribeConfigs v0 fills in `is_default`. [is-default-told]"""
+    illegal_topic_config_error: int = ErrorCode.INVALID_TOPIC_EXCEPTION
+    """The error for changing the configuration of a topic with an illegal name."""
+
+    # --- topics
+
+    auto_creation_error: int = ErrorCode.NONE
+    """The error that Metadata returns for a topic that the request has just created. [auto-created-at-once]"""
+    assigns_offline_brokers = True
+    """Whether new partitions may get replicas on brokers that are down. [replicas-of-who-is-away]"""
+    checks_partition_count_first = False
+    """Whether CreateTopics reports an invalid partition count before any other error."""
+    normalizes_created_configs = True
+    """Whether CreateTopics returns the parsed value of a setting instead of the text of the request."""
+    reports_id_of_deleted_topic = True
+    """Whether DeleteTopics returns the ID of a topic that was deleted by name."""
+
+    # --- records
+
+    accepts_message_sets = True
+    """Whether Produce v0-2 work. Kafka 4 advertises these versions but closes the connection. [old-clients-served]"""
+    rejects_old_fetch_of_zstd_topic = True
+    """Whether Fetch before v10 fails for a topic with `compression.type=zstd`."""
+
+    # --- groups and transactions
+
+    waits_for_coordinator = True
+    """Whether the FindCoordinator request that creates the internal topic succeeds. [coordinator-at-once]"""
+    unknown_group_commit_error: int = ErrorCode.GROUP_ID_NOT_FOUND
+    """The error of OffsetCommit v9 for a member of a group that does not exist."""
+    group_operations = -1
+    """A mask for the authorized operations that are reported for a group."""
+    lists_idle_transactions = False
+    """Whether the duration filter of ListTransactions matches IDs that never began a transaction. [nothing-open]"""
+
+    # --- security and quotas
+
+    explains_missing_sasl = True
+    """Whether SaslHandshake on a listener without SASL returns a hint as its mechanisms. [no-logins-there]"""
+    checks_salted_password_length = True
+    """Whether a salted SCRAM password must have the length of its hash. [sound-credentials]"""
+    accepts_two_scram_mechanisms = True
+    """Whether one request may change both SCRAM mechanisms of a user. [two-mechanisms-at-once]"""
+    altered_entity_order: Sequence[str] = ()
+    """The order of an entity's types in the response to AlterClientQuotas. [quota-order]"""
+    described_entity_order: Sequence[str] = ()
+    """The order of an entity's types in the response to DescribeClientQuotas. [quota-order]"""
+    quota_key_orders: Sequence[Sequence[str]] = ()
+    """The order of each combination of keys in the response to DescribeClientQuotas. [quota-order]"""
+
+
+NATIVE = Behavior()

@@ -1,0 +1,111 @@
+"""The Kafka release that `pykbroker.emulate` names, loaded from its recording.
+
+`releases/` has one file for each minor release and metadata mode. compat-tests/reference/record_releases.py writes them from
+real brokers. A broker without the setting does not import this module.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, NamedTuple
+
+from pykbroker.config.behavior import Behavior
+from pykbroker.errors import ConfigError
+
+SETTING = "pykbroker.emulate"
+RECORDINGS = os.path.join(os.path.dirname(__file__), "releases")
+KRAFT_SETTINGS = ("process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers")
+LEVEL_SETTINGS = {
+    name: f"pykbroker.{name}" for name in ("transaction.version", "share.version", "streams.version")
+}
+"""Feature -> the setting that holds its level. group.version is missing because 3.7 to 3.9 enable the consumer protocol
+with group.coordinator.rebalance.protocols alone, and every later release starts at level 1 like pykbroker."""
+ALWAYS = {
+    "pykbroker.validate.all.records": "true",
+    "log.message.timestamp.after.max.ms": str(2**63 - 1),  # a release without this setting has no limit
+}
+"""The defaults of every emulation, unless the recording has another value."""
+
+Range = tuple[int, int]
+
+
+class Release(NamedTuple):
+    """A minor release of Apache Kafka in one metadata mode.
+
+    Attributes:
+        version: The major and minor version, such as "3.9".
+        mode: "zookeeper" or "kraft".
+        apis: API name -> the lowest and highest version that the release advertises.
+        supported_features: Feature -> the lowest and highest level that the release supports.
+        finalized_features: Feature -> its level in a new cluster.
+    """
+
+    version: str
+    mode: str
+    apis: Mapping[str, Range]
+    supported_features: Mapping[str, Range]
+    finalized_features: Mapping[str, int]
+    behavior: Behavior
+
+    def __str__(self) -> str:
+        return f"Kafka {self.version} in {'KRaft' if self.mode == 'kraft' else 'ZooKeeper'} mode"
+
+
+def emulated_release(given: Mapping[str, str]) -> Release:
+    """Return the release that these settings ask for. A patch version is ignored.
+
+    Raises:
+        ConfigError: The release was not recorded.
+    """
+    text = given[SETTING].strip()
+    match = re.fullmatch(r"(\d+\.\d+)(\.\d+)?", text)
+    known = recordings()
+    if match is None or match[1] not in known:
+        fix = f"not a Kafka release that can be emulated; give one of {', '.join(known)}"
+        raise ConfigError(SETTING, text, fix)
+    is_kraft = "zookeeper" not in known[match[1]] or any(given.get(name) for name in KRAFT_SETTINGS)
+    return load_release(match[1], "kraft" if is_kraft else "zookeeper")
+
+
+@cache
+def recordings() -> Mapping[str, list[str]]:
+    """Return the metadata modes of each recorded release, oldest release first."""
+    found: dict[str, list[str]] = {}
+    for name in sorted(os.listdir(RECORDINGS)):
+        if match := re.fullmatch(r"(\d+\.\d+)-(\w+)\.json", name):
+            found.setdefault(match[1], []).append(match[2])
+    return dict(sorted(found.items(), key=lambda item: [*map(int, item[0].split("."))]))
+
+
+@cache
+def load_release(version: str, mode: str) -> Release:
+    with open(os.path.join(RECORDINGS, f"{version}-{mode}.json"), encoding="utf-8") as file:
+        recording = json.load(file)
+    levels = {name: level for name, (_, level) in recording["finalized_features"].items()}
+    return Release(
+        version,
+        mode,
+        {name: (low, high) for name, (low, high) in recording["apis"].items()},
+        {name: (low, high) for name, (low, high) in recording["supported_features"].items()},
+        levels,
+        _behavior(recording, mode, levels),
+    )
+
+
+def _behavior(recording: Mapping[str, Any], mode: str, levels: Mapping[str, int]) -> Behavior:
+    behavior = Behavior()
+    vars(behavior).update(recording["behavior"])
+    defaults = recording["defaults"]
+    behavior.defaults = {
+        **ALWAYS,
+        **{setting: str(levels.get(feature, 0)) for feature, setting in LEVEL_SETTINGS.items()},
+        **{name: value for name, value in defaults.items() if value is not None},
+    }
+    behavior.absent_settings = {name for name, value in defaults.items() if value is None}
+    behavior.topic_settings = frozenset(recording["topic_settings"])
+    behavior.assigns_offline_brokers = mode == "kraft"  # ZooKeeper forgets a broker when its session ends
+    return behavior
