@@ -85,6 +85,9 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         metavar="VERSION",
         help=f"start Apache Kafka ({', '.join(VERSIONS)})",
     )
+    group.addoption(
+        "--emulate", metavar="VERSION", help="let pykbroker emulate this Kafka release, such as 3.9"
+    )
     group.addoption("--peer", choices=sorted(PEERS), help="start another broker")
     group.addoption(
         "--nodes", type=int, default=1, help="so many brokers as a cluster: pykbroker, or the reference"
@@ -186,9 +189,13 @@ def _make_broker(config: pytest.Config, work_dir: Path) -> Broker:
         return VERSIONS[version](work_dir, is_observable=True)
     if peer := config.getoption("--peer"):
         return PEERS[peer](work_dir)
+    release = config.getoption("--emulate")
+    emulation = {"pykbroker.emulate": release} if release else {}
     if nodes > 1:
-        return PykbrokerCluster(work_dir, pykbroker_settings(), nodes, observable.PROTOCOLS)
-    return PykbrokerProcess(work_dir, pykbroker_settings("one broker"), protocols=observable.PROTOCOLS)
+        return PykbrokerCluster(work_dir, pykbroker_settings() | emulation, nodes, observable.PROTOCOLS)
+    return PykbrokerProcess(
+        work_dir, pykbroker_settings("one broker") | emulation, protocols=observable.PROTOCOLS
+    )
 
 
 def pykbroker_settings(*further_parts: str) -> dict[str, str]:
