@@ -15,7 +15,7 @@ WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(8, 2 * (os.cpu_count() or 
 # Where this variable is set, as in many containers, each of the many processes that tests start would compile all that it imports.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: run cluster test compiled test-compiled test-windows check-windows check format compat compat-reference compat-cluster deaths simulation differential fuzz eos faults troubles bench dist examples clean
+.PHONY: run cluster test compiled test-compiled fuzz-extension test-plain test-windows check-windows check format compat compat-reference compat-cluster deaths simulation differential fuzz eos faults troubles bench dist examples clean
 
 run: $(VENV)/.run
 	@$(BIN)/pykbroker serve $(ARGS)
@@ -32,14 +32,23 @@ test: $(VENV)/.test
 	@$(BIN)/python -m tests.compile_all $(T)
 	@$(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup --case-versions=$(CASE_VERSIONS) $(T) $(ARGS)
 
-# the walks over records compiled by mypyc, as wheels have them that are given to others: three times less work
-# for small records. Whoever changes their text runs that text again until the next `make compiled`.
-compiled: $(VENV)/.compiled
-	@$(BIN)/pykbroker version
+# The install builds the C extension if it can. This target fails, with the reason, if it cannot be built.
+compiled: $(VENV)/.run
+	@$(BIN)/pykbroker compile
 
-test-compiled: $(VENV)/.test compiled
-	@$(BIN)/python -m pytest -q -n $(WORKERS) tests/wire/records tests/log $(ARGS)
+# the tests of records and logs with the C extension
+RECORD_TESTS = $(BIN)/python -m pytest -q -n $(WORKERS) tests/wire/records tests/log $(ARGS)
+test-compiled: fuzz-extension
+	@$(RECORD_TESTS)
+
+# the C extension against plain Python under AddressSanitizer (Linux, GCC), and malformed batches through every reader
+fuzz-extension: $(VENV)/.test compiled
+	@$(BIN)/python -m tests.wire.fuzz_extension --sanitize
 	@$(BIN)/python -m tests.wire.fuzz --target records --frames 30000
+
+# the tests of records and logs as plain Python, which is what users without a C compiler run
+test-plain: $(VENV)/.test
+	@PYKBROKER_PLAIN=1 $(RECORD_TESTS)
 
 # Windows' own Python in Wine: a broker in a test, the logs, the decisions, and a broker that is killed under a producer
 test-windows: T = tests/testing/test_plugin.py tests/windows tests/broker/test_process.py tests/log tests/core tests/house/test_kill9.py
@@ -129,11 +138,12 @@ SEED ?= 1
 troubles: $(VENV)/.test
 	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(LONG) tests/faults/processes/test_voters.py $(ARGS)
 
-bench: $(VENV)/.test compiled
+# measures the default install: with the C extension if this machine can build it
+bench: $(VENV)/.test
 	@$(BIN)/python bench/run.py $(ARGS)
 
 # sdist, a wheel made of it, and the wheel alone in an empty environment: it has to serve a client. auditwheel says whether a wheel
-# with compiled walks runs on as many machines as its name promises.
+# with the C extension runs on as many machines as its name promises.
 dist: $(VENV)/.test
 	rm -rf dist build/alone
 	PYKBROKER_COMPILED=1 $(BIN)/python -m build --outdir dist .
@@ -151,7 +161,7 @@ examples: build/examples/.installed
 
 build/examples/.installed: pyproject.toml
 	@$(PYTHON) -m venv build/examples
-	@build/examples/bin/pip install --quiet --disable-pip-version-check -e '.[examples]' pytest pytest-timeout
+	@PYKBROKER_PLAIN=1 build/examples/bin/pip install --quiet --disable-pip-version-check -e '.[examples]' pytest pytest-timeout
 	@touch $@
 
 clean:
@@ -161,14 +171,13 @@ $(VENV)/bin/python:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "pykbroker needs Python 3.11 or newer: make PYTHON=...")'
 	@$(PYTHON) -m venv $(VENV)
 
-$(VENV)/.run: pyproject.toml hatch_build.py | $(VENV)/bin/python
+# An edit to the source of the C extension disables the extension. Installing again rebuilds it.
+INSTALL_INPUTS := pyproject.toml hatch_build.py wire/records/parsing.py wire/records/parsing.pxd
+
+$(VENV)/.run: $(INSTALL_INPUTS) | $(VENV)/bin/python
 	@$(BIN)/pip install --quiet --disable-pip-version-check -e .
 	@touch $@
 
-$(VENV)/.test: pyproject.toml hatch_build.py | $(VENV)/bin/python
+$(VENV)/.test: $(INSTALL_INPUTS) | $(VENV)/bin/python
 	@$(BIN)/pip install --quiet --disable-pip-version-check -e '.[test]'
 	@touch $@ $(VENV)/.run
-
-$(VENV)/.compiled: pyproject.toml $(wildcard wire/records/*.py) | $(VENV)/.run
-	@$(BIN)/pykbroker compile
-	@touch $@

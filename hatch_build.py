@@ -1,11 +1,11 @@
-"""The build hook of the wheel: what it carries beside the packages.
+"""The build hook that adds the C extension and the conformance suite to the wheel.
 
-`pip install` gets plain Python, in a fraction of the time. PYKBROKER_COMPILED=1 has the loops over records compiled, as in
-wheels for others (pykbroker/machine/compiling.py); an error ends such a build. The wheel's name says from which C library on
-its modules run, so that other Linux machines and package indexes take it.
+The extension (pykbroker/machine/compiling.py) is optional: without a C compiler, or if its build fails, the wheel contains
+plain Python. PYKBROKER_COMPILED=1 turns both cases into errors, for wheels that are distributed, and PYKBROKER_PLAIN=1 skips
+the build. An editable install puts the extension into the checkout.
 
-It also carries the conformance suite, as a package of its own: `pykbroker conformance` asks with it where there is no
-checkout. An editable install has a package of that name, which looks for its modules in the checkout.
+compat-tests/ becomes the package `pykbroker_conformance`, so that `pykbroker conformance` works without a checkout. In an
+editable install, that package is a stub whose `__path__` points to the checkout.
 """
 
 from __future__ import annotations
@@ -13,22 +13,24 @@ from __future__ import annotations
 import os
 import re
 import sys
-import sysconfig
 from collections.abc import Iterable
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import ModuleType
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-OLDEST_GLIBC = 2, 17  # of the wheels for Linux that indexes have; PEP 600
+OLDEST_GLIBC = 2, 17  # the oldest manylinux tag in common use (PEP 600)
 
-SUITE, SUITE_PACKAGE = "compat-tests", "pykbroker_conformance"
+SUITE_DIRECTORY, SUITE_PACKAGE = "compat-tests", "pykbroker_conformance"
 
 
-def portable_tag(modules: Iterable[bytes]) -> str | None:
-    """The tag of a wheel with these compiled modules that need nothing but glibc; None if this machine has none such.
+def manylinux_tag(modules: Iterable[bytes]) -> str | None:
+    """Return the oldest manylinux tag that fits these extension modules, or None if this machine supports no such tag.
 
-    A module names the versions of the functions that it takes from there: GLIBC_2.14.
+    Other Linux machines and package indexes accept only wheels with such a tag. The modules link to nothing but glibc, and
+    contain the versions of the symbols that they need, such as GLIBC_2.14.
     """
     from packaging.tags import sys_tags
 
@@ -44,47 +46,71 @@ def portable_tag(modules: Iterable[bytes]) -> str | None:
 
 
 def suite_files(root: Path) -> dict[str, str]:
-    """File of the suite -> where it lies in the wheel. What runs have left there, such as caches, is left out."""
+    """Map each file of the conformance suite to its path in the wheel, leaving out caches and build output."""
     found = {}
-    for file in sorted(Path(root, SUITE).rglob("*")):
-        parts = file.relative_to(root / SUITE).parts
-        made = any(
+    for file in sorted(Path(root, SUITE_DIRECTORY).rglob("*")):
+        parts = file.relative_to(root / SUITE_DIRECTORY).parts
+        is_generated = any(
             part.startswith(".") or part in ("__pycache__", "node_modules", "target") for part in parts
         )
-        if file.is_file() and not made:
+        if file.is_file() and not is_generated:
             found[str(file)] = "/".join([SUITE_PACKAGE, *parts])
     return found
 
 
 class WheelContents(BuildHookInterface):
-    is_compiled = os.environ.get("PYKBROKER_COMPILED") == "1"
+    _scratch: TemporaryDirectory[str] | None = None  # holds the extension until the wheel is written
 
     def dependencies(self) -> list[str]:
-        """What pip installs for the build."""
-        return self.metadata.core.optional_dependencies["compile"] if self.is_compiled else []
+        """Have the installer provide Cython, but only where the extension can be built."""
+        compiling = self._import_compiling()
+        return [] if compiling.why_unavailable() else [compiling.CYTHON_REQUIREMENT]
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if version == "standard":
-            build_data["force_include"].update(suite_files(Path(self.root)))
-        else:
-            build_data["force_include_editable"][self._suite_in_checkout()] = f"{SUITE_PACKAGE}/__init__.py"
-        if self.is_compiled:
-            self._add_compiled(build_data)
+        extension = self._build_extension()
+        if version == "editable":
+            build_data["force_include_editable"][self._write_suite_stub()] = f"{SUITE_PACKAGE}/__init__.py"
+            if extension is not None:
+                self._import_compiling().install_extension(extension)
+            return
+        build_data["force_include"].update(suite_files(Path(self.root)))
+        if extension is not None:
+            build_data["force_include"][str(extension)] = (
+                f"wire/records/{extension.parent.name}/{extension.name}"
+            )
+            build_data["pure_python"] = False
+            build_data["tag"] = manylinux_tag([extension.read_bytes()])
+            build_data["infer_tag"] = build_data["tag"] is None
 
-    def _suite_in_checkout(self) -> str:
-        """A file with what makes the suite's folder, whose name is none for a package, one."""
+    def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
+        if self._scratch is not None:
+            self._scratch.cleanup()
+
+    def _import_compiling(self) -> ModuleType:
+        if self.root not in sys.path:
+            sys.path.insert(0, self.root)
+        from pykbroker.machine import compiling
+
+        return compiling
+
+    def _build_extension(self) -> Path | None:
+        """Return the path of the extension, or None if it is optional and cannot be built."""
+        compiling = self._import_compiling()
+        reason = compiling.why_unavailable()
+        if reason is None:
+            try:
+                self._scratch = TemporaryDirectory()
+                return compiling.build_tested_extension(Path(self._scratch.name))
+            except (compiling.BuildError, OSError) as error:
+                reason = str(error)
+        if os.environ.get("PYKBROKER_COMPILED") == "1":
+            raise RuntimeError(f"PYKBROKER_COMPILED=1 is set, but the C extension cannot be built: {reason}")
+        self.app.display_warning(f"Using plain Python, because the C extension cannot be built: {reason}")
+        return None
+
+    def _write_suite_stub(self) -> str:
+        """Write the `__init__.py` that makes compat-tests/ importable, whose own name is not a valid package name."""
         file = Path(self.root, "build", SUITE_PACKAGE + ".py")
         file.parent.mkdir(exist_ok=True)
-        file.write_text(f"__path__ = [{str(Path(self.root, SUITE))!r}]\n")
+        file.write_text(f"__path__ = [{str(Path(self.root, SUITE_DIRECTORY))!r}]\n")
         return str(file)
-
-    def _add_compiled(self, build_data: dict[str, Any]) -> None:
-        sys.path.insert(0, self.root)
-        from pykbroker.machine.compiling import compile_by
-
-        folder = compile_by(sys.executable)
-        modules = f"wire/records/{folder.name}/*{sysconfig.get_config_var('EXT_SUFFIX')}"
-        build_data["artifacts"].append(f"/{modules}")
-        build_data["pure_python"] = False
-        build_data["tag"] = portable_tag(module.read_bytes() for module in Path(self.root).glob(modules))
-        build_data["infer_tag"] = build_data["tag"] is None

@@ -1,4 +1,4 @@
-"""Asks auditwheel whether a wheel with compiled modules runs on every Linux that its name promises: a part of `make dist`.
+"""Asks auditwheel whether a wheel with the C extension runs on every Linux that its name promises: a part of `make dist`.
 
 python .ci/check_wheel.py dist/pykbroker-...-manylinux_2_17_x86_64.whl
 """

@@ -26,8 +26,8 @@ from wire.records.batch import Codec, read_header
 from wire.records.compression import compress, decompress
 from wire.records.convert import batch_of_messages, messages_of_batch
 from wire.records.legacy import open_wrapper, read_messages, write_message
+from wire.records.parsing import summarize_records
 from wire.records.record import Record, build_batch, read_records, unpack_records
-from wire.records.walk import walk_records
 
 SIZES = (16 << 10, 1 << 20)
 LIMIT = 1 << 20
@@ -243,7 +243,7 @@ def our_walk() -> Format:
     batch = build_batch(RECORDS)
     header = read_header(batch)
     data = unpack_records(batch, header)
-    return Format("v2, a walk that only checks", None, lambda: walk_records(data, header))
+    return Format("v2, a walk that only checks", None, lambda: summarize_records(data, header))
 
 
 def our_messages(magic: int) -> Format:

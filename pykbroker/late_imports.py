@@ -19,7 +19,6 @@ import trio
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
-from wire.records import plain
 from wire.records.batch import Codec, crc32c
 from wire.records.compression import compress
 
@@ -72,7 +71,6 @@ async def import_the_rest(threads: Threads) -> None:
     await import_codecs(threads)
     with suppress(ImportError, OSError):
         await when_files_open(threads, crc32c, b"")
-        await when_files_open(threads, plain, "walk")  # the compiled one hands large batches to it
     with suppress(ImportError, OSError):
         for name in await when_files_open(threads, lambda: [*modules()]):
             with suppress(ImportError, OSError):

@@ -1,4 +1,4 @@
-"""`pykbroker compile`: the loops over records in C, for brokers that carry many."""
+"""`pykbroker compile`: build the C extension if `pip install` could not."""
 
 from __future__ import annotations
 
@@ -10,38 +10,30 @@ from pykbroker.errors import ExitCode, StartError
 
 @command("pykbroker compile")
 def compile() -> None:
-    """Compile the loops over records.
+    """Build the C extension that validates records.
 
-    Many small ones are then a third of the work. It needs a C compiler, and takes half a minute. A newer version of
-    pykbroker begins with plain loops again.
+    `pip install` builds it if there is a C compiler. Run this command if `pykbroker version` says "plain Python", after
+    installing a compiler. The extension greatly reduces the CPU time that a broker needs for small records.
     """
     from pykbroker.machine import compiling
-    from pykbroker.machine.installing import needed_by
 
-    if compiling.is_there():
-        print("The loops over records are compiled already.")
+    if compiling.extension_path(compiling.PACKAGE).exists():
+        print("The C extension is already built.")
         return
-    folder = str(compiling.PACKAGE)
-    missing = compiling.what_is_missing()
-    if missing is not None:
-        raise StartError(f"nothing can be compiled here: {missing}", ExitCode.UNAVAILABLE)
-    if not os.access(folder, os.W_OK):
-        helps = (
-            "run this as the user who has installed pykbroker, or install it into an environment of your own"
-        )
+    reason = compiling.why_unavailable()
+    if reason is not None:
+        raise StartError(f"cannot build the C extension: {reason}", ExitCode.UNAVAILABLE)
+    if not os.access(compiling.PACKAGE, os.W_OK):
         raise StartError(
-            f"you may not write to {folder}, where compiled loops belong; {helps}", ExitCode.NOPERM
+            f"cannot build the C extension: {compiling.PACKAGE} is not writable; run this command as the user who"
+            " installed pykbroker, or install it into your own virtual environment",
+            ExitCode.NOPERM,
         )
-    tools = needed_by("compile")
-    if not tools:
-        raise StartError(
-            "this is a copy of the source; install it first: pip install .", ExitCode.UNAVAILABLE
-        )
-    print(f"pip gets {' and '.join(tools)} for a temporary folder, and they compile the loops into {folder}.")
+    print(f"Installing Cython into a temporary directory and building the extension in {compiling.PACKAGE}.")
     try:
-        compiling.compile_alone(tools)
-    except (compiling.CannotCompile, OSError) as error:
+        compiling.compile_in_temporary_environment()
+    except (compiling.BuildError, OSError) as error:
         raise StartError(
-            f"nothing was compiled, and all works as before: {error}", ExitCode.UNAVAILABLE
+            f"cannot build the C extension, so pykbroker remains plain Python: {error}", ExitCode.UNAVAILABLE
         ) from None
-    print("Done. Brokers use them from their next start on.")
+    print("Done. Restart running brokers to use the extension.")

@@ -36,8 +36,9 @@ from typing import NamedTuple
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.index import MAX_RELATIVE
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, Buffer
+from wire.records.parsing import RawRecord, RawRecords
 from wire.records.record import unpack_records
-from wire.records.retain import RawRecord, raw_records, with_records, without_records
+from wire.records.retain import with_records, without_records
 
 MOST_SEGMENTS = 50
 """Segments that become one at once: the loop renames three files of each in one go."""
@@ -149,7 +150,7 @@ class OffsetMap:
         """Takes in a batch of records that count. Raises: InvalidRecord, CorruptBatch."""
         parts = self.parts
         cost = 0
-        for _, _, _, _, offset, key, _ in raw_records(unpack_records(batch, header), header):
+        for _, _, _, _, offset, key, _ in RawRecords(unpack_records(batch, header), header):
             if key is not None and offset >= self._first_dirty:
                 part = parts[hash(key) % PARTS]
                 if key not in part:
@@ -213,7 +214,7 @@ class Pass:
         """One that ends nothing any more: it gets its time, and goes after it."""
         if not header.attributes & DELETE_HORIZON_BIT:
             data = unpack_records(batch, header)
-            kept = list(raw_records(data, header))
+            kept = list(RawRecords(data, header))
             return with_records(header, data, kept, self.now_ms + self.delete_retention_ms)
         if not self._is_expired(header):
             return batch
@@ -230,7 +231,7 @@ class Pass:
         tombstones_go = self._is_expired(header)
         kept: list[RawRecord] = []
         has_tombstones = False
-        for record in raw_records(data, header):
+        for record in RawRecords(data, header):
             _, _, _, _, offset, key, is_tombstone = record
             if key is None or (is_tombstone and tombstones_go):
                 continue

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from pykbroker.log.file_slice import FileSlice
@@ -21,7 +20,8 @@ from pykbroker.log.segment import BatchPosition, Segment
 from wire.records import batch as batches
 from wire.records.batch import BatchHeader, CorruptBatch, InvalidRecord
 from wire.records.compression import DEFAULT_LIMIT, TooLarge
-from wire.records.record import Record, feed_records, unpack_records
+from wire.records.parsing import find_by_timestamp
+from wire.records.record import unpack_records
 
 SHORT_RECORDS = 1000  # a batch of so many is looked into at once,
 SHORT_BYTES = 256 * 1024  # if it is so small, and unpacks to so little
@@ -36,42 +36,12 @@ class TimestampOffset(NamedTuple):
     leader_epoch: int  # of its batch; -1 if the batch has none
 
 
-class TimestampFound(Exception):
-    """Ends the reading of a batch."""
-
-
-class First:
-    """Takes records until one is at or after `timestamp` and `from_offset`."""
-
-    def __init__(self, timestamp: int, from_offset: int) -> None:
-        self._timestamp = timestamp
-        self._from_offset = from_offset
-        self.record: Record | None = None
-
-    def append(self, record: Record) -> None:
-        if record.timestamp >= self._timestamp and record.offset >= self._from_offset:
-            self.record = record
-            raise TimestampFound
-
-
-class Latest:
-    """Takes records from `from_offset` on and keeps the first of those with the largest timestamp."""
-
-    def __init__(self, from_offset: int) -> None:
-        self._from_offset = from_offset
-        self.record: Record | None = None
-
-    def append(self, record: Record) -> None:
-        if record.offset < self._from_offset:
-            return
-        if self.record is None or record.timestamp > self.record.timestamp:
-            self.record = record
-
-
 class Lookup:
-    """One batch, and which of its records is wanted; `found` once it has run."""
+    """A search in one batch, with the arguments of `find_by_timestamp`. `found` is its result once it has run."""
 
-    def __init__(self, segment: Segment, place: BatchPosition, wanted: First | Latest) -> None:
+    def __init__(
+        self, segment: Segment, place: BatchPosition, from_offset: int, timestamp: int | None
+    ) -> None:
         """Raises: OSError."""
         self.found: TimestampOffset | None = None
         self._stored: FileSlice | None = FileSlice(
@@ -79,7 +49,8 @@ class Lookup:
         )
         self._place = place
         self._path = segment.handle.path
-        self._wanted = wanted
+        self._from_offset = from_offset
+        self._timestamp = timestamp
 
     def run_if_short(self) -> bool:
         """Whether it was, and has run. Raises: OSError."""
@@ -107,15 +78,14 @@ class Lookup:
     def _look(self, batch: bytes, header: BatchHeader, unpack_limit: int) -> None:
         """Raises: TooLarge if the limit is a lower one than for all; OSError."""
         try:
-            with suppress(TimestampFound):
-                feed_records(unpack_records(batch, header, 0, unpack_limit), header, self._wanted)
+            data = unpack_records(batch, header, 0, unpack_limit)
+            record = find_by_timestamp(data, header, self._from_offset, self._timestamp)
         except TooLarge:
             if unpack_limit < DEFAULT_LIMIT:
                 raise
             raise self._unreadable(f"it unpacks to more than {unpack_limit} bytes") from None
         except (InvalidRecord, CorruptBatch) as error:
             raise self._unreadable(error) from None
-        record = self._wanted.record
         if record is not None:
             self.found = TimestampOffset(record.timestamp, record.offset, header.partition_leader_epoch)
 
@@ -165,9 +135,9 @@ class Search:
         return self.found
 
 
-def look_into(segment: Segment, place: BatchPosition, wanted: First | Latest) -> Steps:
+def look_into(segment: Segment, place: BatchPosition, from_offset: int, timestamp: int | None) -> Steps:
     """The record of one batch that is wanted."""
-    lookup = Lookup(segment, place, wanted)
+    lookup = Lookup(segment, place, from_offset, timestamp)
     yield lookup
     return lookup.end()
 
@@ -181,7 +151,7 @@ def first_record_at(segments: Iterable[Segment], timestamp: int, from_offset: in
                 if place is None:
                     yield None
                 elif place.last_offset >= from_offset and place.max_timestamp >= timestamp:
-                    found = yield from look_into(segment, place, First(timestamp, from_offset))
+                    found = yield from look_into(segment, place, from_offset, timestamp)
                     if found is not None:
                         return found
                     yield None
@@ -213,7 +183,7 @@ def latest_record(segments: Sequence[Segment], from_offset: int) -> Steps:
 def _latest_in(segment: Segment, from_offset: int) -> Steps:
     place = segment.locate(segment.max_timestamp_offset)
     if place is not None and place.last_offset >= from_offset:
-        latest = yield from look_into(segment, place, Latest(from_offset))
+        latest = yield from look_into(segment, place, from_offset, None)
         if latest is not None and latest.timestamp >= segment.largest_timestamp():
             return latest
     found: TimestampOffset | None = None
@@ -221,7 +191,7 @@ def _latest_in(segment: Segment, from_offset: int) -> Steps:
         if place is None:
             yield None
         elif place.last_offset >= from_offset and (found is None or place.max_timestamp > found.timestamp):
-            latest = yield from look_into(segment, place, Latest(from_offset))
+            latest = yield from look_into(segment, place, from_offset, None)
             if latest is not None and (found is None or latest.timestamp > found.timestamp):
                 found = latest
             yield None

@@ -5,7 +5,7 @@ other. Then, from the header, always: format, size, checksum, exactly one batch,
 control batch, a sequence where there is a producer id, the bounds on timestamps. The records themselves are walked where the
 header cannot answer (a compacted topic needs keys; a bound on old timestamps) and where the batch is rewritten anyway
 (LogAppendTime, another codec), or where pykbroker.validate.all.records asks for it. Else those of a batch that is not
-compressed must be whole (check_records), and a compressed one is not unpacked: docs/decisions/0002-log.md has what that
+compressed must be whole (validate_records), and a compressed one is not unpacked: docs/decisions/0002-log.md has what that
 costs, and what it leaves to differ from Kafka.
 
 The log goes by the header: retention, searches by time, rolling and the expiry of producers by its largest timestamp,
@@ -46,16 +46,16 @@ from wire.records.batch import (
     InvalidRecord,
 )
 from wire.records.compression import TooLarge, compress, decompress
+from wire.records.parsing import summarize_records, validate_records
 from wire.records.record import (
     Record,
     build_batch,
     read_records,
     unpack_records,
 )
-from wire.records.walk import check_lengths, check_records, walk_records
 
 MOST_NAMED = 1000  # bad records that an error lists
-MANY_RECORDS = 10_000  # that are looked at in 4 ms, or 0.4 where that is compiled
+MANY_RECORDS = 10_000  # that are looked at in 4 ms, or 0.1 with the C extension
 LONG_BYTES, LONG_COUNT = 16 * 1024, 1000  # of a batch that has to be unpacked, or converted
 LONG_UNPACKED = 256 * 1024
 LONG_TO_SUM = 4 * 1024 * 1024  # bytes whose checksum takes milliseconds
@@ -189,10 +189,10 @@ def check(
         return _walked(view[:size], header, rules, now_ms)
     if from_client and not codec:
         try:
-            latest = check_records(view[HEADER_SIZE:size], count)
+            max_delta = validate_records(view[HEADER_SIZE:size], count)
         except InvalidRecord as error:
             _invalid(str(error))
-        if base_ms + latest != timestamp:  # as with ODD, which makes no sum that a header can have
+        if max_delta is None or base_ms + max_delta != timestamp:
             return _walked(view[:size], header, rules, now_ms)
     if size > rules.segment_bytes:
         _too_large_for_segment(size, rules)
@@ -304,26 +304,26 @@ def _walked(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_
     """The checks that need the records, and the batch in the form that the topic asks for."""
     try:
         data = unpack_records(batch, header)
-        walk = walk_records(data, header)
-        if header.codec != Codec.NONE and len(data) > rules.largest_record:
-            check_lengths(data, rules.largest_record)
+        summary = summarize_records(data, header)
     except InvalidRecord as error:
         _invalid(str(error))
     except CorruptBatch as error:
         _corrupt(str(error))
-    if walk.min_timestamp < EARLIEST_MS or walk.max_timestamp > LATEST_MS:
+    if header.codec != Codec.NONE and summary.largest_record > rules.largest_record:
+        _invalid(f"a record of {summary.largest_record} bytes exceeds the limit of {rules.largest_record}")
+    if summary.min_timestamp < EARLIEST_MS or summary.max_timestamp > LATEST_MS:
         _invalid("a record's timestamp is beyond an int64")
     needs_keys = rules.compacted and not header.attributes & CONTROL_BIT
     if (
-        (needs_keys and walk.null_keys)
+        (needs_keys and summary.null_keys)
         or (rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT)
-        or rules.is_bad_time(walk.min_timestamp, now_ms)
-        or rules.is_bad_time(walk.max_timestamp, now_ms)
+        or rules.is_bad_time(summary.min_timestamp, now_ms)
+        or rules.is_bad_time(summary.max_timestamp, now_ms)
     ):
         _bad_records(read_records(batch, header), header, needs_keys, rules, now_ms)
-    if not walk.consecutive:
+    if not summary.has_consecutive_offsets:
         header, batch = _with_consecutive_offsets(batch, header, rules)
-    return _with_topic_settings(batch, header, walk.max_timestamp, rules, now_ms)
+    return _with_topic_settings(batch, header, summary.max_timestamp, rules, now_ms)
 
 
 def _with_consecutive_offsets(

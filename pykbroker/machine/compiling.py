@@ -1,7 +1,10 @@
-"""Compiles the loops over records: for `pykbroker compile`, and for wheels that are given to others (hatch_build.py).
+"""Build the C extension from wire/records/parsing.py, for `pip install` (hatch_build.py) and `pykbroker compile`.
 
-mypyc makes C of the same files that run as plain Python elsewhere; wire/records/__init__.py says how the compiled ones are
-found, and docs/decisions/0009-compiled-walks.md why it is so.
+Cython translates the source into C, and the C compiler is called directly, because installing and importing setuptools
+would take longer than compiling. wire/records/__init__.py describes how the extension is found, and
+docs/decisions/0009-c-extension.md gives the reasons for this design.
+
+The build hook imports this module before any dependency is installed, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -20,88 +23,109 @@ from tempfile import TemporaryDirectory
 import wire.records
 
 PACKAGE = Path(wire.records.__file__).parent
-SERVED = {("Linux", "x86_64"), ("Linux", "aarch64"), ("Darwin", "x86_64"), ("Darwin", "arm64")}
-"""Elsewhere mypy may have no wheel, and its parser would need Rust, or the compiler is another one."""
+CYTHON_REQUIREMENT = "cython>=3.3,<4"
+C_FLAGS = ("-O1", "-DNDEBUG")  # -O2 takes half as long again to compile and is no faster per message
 
-# Runs in a copy of the text, so that neither setuptools nor mypy reads pyproject.toml or leaves files behind. It ends by
-# importing what it made.
-SCRIPT = """
-import shutil, subprocess, sys
-from mypyc.build import mypycify
-from setuptools import setup
-from wire.records import COMPILED, compiled_folder
-
-files = [f"wire/records/{name}.py" for name in COMPILED]
-options = ["--ignore-missing-imports", "--follow-imports=silent", "--cache-dir=/dev/null"]
-modules = mypycify(options + files, group_name="wire.records.walks", debug_level="0", opt_level="1")
-setup(name="walks", ext_modules=modules, script_args=["--quiet", "build_ext", "--build-lib", "made"])
-shutil.copytree("made/wire/records", compiled_folder("wire/records"))
-check = "from wire.records import record, retain, walk; assert walk.IS_COMPILED"
-subprocess.run([sys.executable, "-c", check], check=True)
+# Without the types of parsing.pxd, Cython would build an extension that works but is hardly faster than plain Python.
+SELF_TEST = """
+from wire.records import parsing
+assert parsing.IS_COMPILED, "the extension was not imported"
+assert not hasattr(parsing, "_skip_headers"), "the types of parsing.pxd were not applied"
+assert parsing.validate_records(memoryview(bytes([12, 0, 6, 0, 1, 1, 0])), 1) == 3
 """
 
 
-class CannotCompile(Exception):
-    """Its text says why, and what helps."""
+class BuildError(Exception):
+    """A build tool failed. The message contains its output."""
 
 
-def what_is_missing() -> str | None:
-    """Why nothing can be compiled on this machine; None: it can."""
-    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "")
-    if platform.python_implementation() != "CPython" or sysconfig.get_config_var("Py_GIL_DISABLED"):
-        return "only the usual CPython can use compiled loops, and this is another Python"
-    if (platform.system(), platform.machine()) not in SERVED:
-        return "that is done on Linux and macOS alone, on processors of the kinds x86_64 and ARM64"
-    if os.environ.get("PYKBROKER_PLAIN") == "1":
-        return "PYKBROKER_PLAIN=1 has brokers leave compiled loops aside; unset it first"
-    if not compiler or shutil.which(compiler[0]) is None:
-        return "there is no C compiler; on Debian and Ubuntu `apt install gcc` brings one, on macOS `xcode-select --install`"
-    if not Path(sysconfig.get_path("include"), "Python.h").exists():
-        return "Python's headers are missing; on Debian and Ubuntu `apt install python3-dev` brings them"
+def c_compiler() -> list[str] | None:
+    """Return the command in $CC, or else the compiler that built Python or `cc`. Return None if it is not installed."""
+    chosen = os.environ.get("CC")
+    for candidate in [chosen] if chosen else [sysconfig.get_config_var("CC") or "", "cc"]:
+        command = shlex.split(candidate)
+        if command and shutil.which(command[0]):
+            return command
     return None
 
 
-def is_there() -> bool:
-    """Whether this text is compiled for this Python."""
-    folder, suffix = made_folder(), sysconfig.get_config_var("EXT_SUFFIX")
-    return all((folder / f"{name}{suffix}").exists() for name in wire.records.COMPILED)
+def why_unavailable() -> str | None:
+    """Return the reason why the extension cannot be built on this machine, or None if it can."""
+    is_cpython = platform.python_implementation() == "CPython"
+    if not is_cpython or sysconfig.get_config_var("Py_GIL_DISABLED") or sys.maxsize < 2**32:
+        return "it needs a 64-bit CPython that is not a free-threaded build"
+    if platform.system() not in ("Linux", "Darwin"):
+        return "it is supported on Linux and macOS only"
+    if os.environ.get("PYKBROKER_PLAIN") == "1":
+        return "PYKBROKER_PLAIN=1 disables it; unset that environment variable first"
+    if c_compiler() is None:
+        return "there is no C compiler; run `apt install gcc` on Debian and Ubuntu, or `xcode-select --install` on macOS"
+    if not Path(sysconfig.get_path("include"), "Python.h").exists():
+        return "Python's header files are missing; run `apt install python3-dev` on Debian and Ubuntu"
+    return None
 
 
-def made_folder() -> Path:
-    return Path(wire.records.compiled_folder(str(PACKAGE)))
+def extension_path(package: Path) -> Path:
+    """Return the file from which this Python imports the extension for the current sources in `package`."""
+    directory = wire.records.extension_directory(str(package))
+    return Path(directory, f"parsing{sysconfig.get_config_var('EXT_SUFFIX')}")
 
 
-def compile_by(python: str) -> Path:
-    """Makes them beside their text. python: has mypy and setuptools. Raises: CannotCompile, OSError."""
-    with TemporaryDirectory() as scratch:
-        text = shutil.ignore_patterns("__pycache__", "compiled-*")
-        shutil.copytree(PACKAGE.parent, Path(scratch, "wire"), ignore=text)
-        run([python, "-c", SCRIPT], scratch)
-        (made,) = Path(scratch, "wire/records").glob("compiled-*")
-        folder = made_folder()
-        for old in PACKAGE.glob("compiled-*"):
-            if old != folder:
-                shutil.rmtree(old)
-        folder.mkdir(exist_ok=True)
-        # First what the others load: a broker may start at this moment.
-        for file in sorted(made.iterdir(), key=lambda file: "__mypyc" not in file.name):
-            new = folder / f"{file.name}.new"
-            shutil.copy(file, new)
-            new.replace(folder / file.name)
-        return folder
+def build_extension(scratch: Path, python: str = sys.executable, flags: Sequence[str] = C_FLAGS) -> Path:
+    """Copy the package `wire` into the directory `scratch`, build the extension there, and return its path.
+
+    Args:
+        python: An interpreter that has Cython installed.
+        flags: Options for the C compiler.
+
+    Raises BuildError or OSError.
+    """
+    unneeded = shutil.ignore_patterns("__pycache__", "compiled-*", "messages")
+    shutil.copytree(PACKAGE.parent, scratch / "wire", ignore=unneeded)
+    extension = extension_path(scratch / "wire" / "records")
+    extension.parent.mkdir()
+    run([python, "-m", "cython", "wire/records/parsing.py", "-o", "parsing.c"], scratch)
+    link = ["-bundle", "-undefined", "dynamic_lookup"] if platform.system() == "Darwin" else ["-shared"]
+    includes = [f"-I{sysconfig.get_path(name)}" for name in ("include", "platinclude")]
+    compiler = c_compiler() or ["cc"]
+    run([*compiler, *link, "-fPIC", *flags, *includes, "parsing.c", "-o", str(extension)], scratch)
+    return extension
 
 
-def compile_alone(tools: Sequence[str]) -> None:
-    """The same with tools that go again, whatever this environment has. Raises: CannotCompile, OSError."""
-    with TemporaryDirectory() as scratch:
-        run([sys.executable, "-m", "venv", scratch], scratch)
-        python = str(Path(scratch, "bin", "python"))
-        run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *tools], scratch)
-        compile_by(python)
+def build_tested_extension(scratch: Path, python: str = sys.executable) -> Path:
+    """Call `build_extension`, and check that the result can be imported and works."""
+    extension = build_extension(scratch, python)
+    run([sys.executable, "-I", "-c", f"import sys; sys.path.insert(0, '.'){SELF_TEST}"], scratch)
+    return extension
 
 
-def run(command: Sequence[str], folder: str) -> None:
-    """Raises: CannotCompile, with what it has said."""
-    done = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+def install_extension(built: Path) -> None:
+    """Copy an extension into the package, and delete those of other versions of the source. Raises OSError."""
+    target = PACKAGE / built.parent.name / built.name
+    for directory in PACKAGE.glob("compiled-*"):
+        if directory != target.parent:
+            shutil.rmtree(directory)
+    target.parent.mkdir(exist_ok=True)
+    partial = target.with_name(f"{target.name}.{os.getpid()}.tmp")
+    shutil.copy(built, partial)
+    partial.replace(target)  # atomically, because a broker may be starting
+
+
+def compile_in_temporary_environment() -> None:
+    """Build and install the extension without adding Cython to the user's environment. Raises BuildError or OSError."""
+    with TemporaryDirectory() as directory:
+        scratch = Path(directory)
+        python = str(scratch / "venv" / "bin" / "python")
+        run([sys.executable, "-m", "venv", "venv"], scratch)
+        options = ["--quiet", "--disable-pip-version-check", "--no-compile"]
+        run([python, "-m", "pip", "install", *options, CYTHON_REQUIREMENT], scratch)
+        install_extension(build_tested_extension(scratch, python))
+
+
+def run(command: Sequence[str], directory: Path) -> None:
+    """Run a build tool. Raises BuildError with the end of its output if it fails."""
+    done = subprocess.run(
+        command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
+    )
     if done.returncode:
-        raise CannotCompile(f"`{shlex.join(command)[:100]}` failed:\n{done.stdout.strip()[-3000:]}")
+        raise BuildError(f"`{shlex.join(command)[:100]}` failed:\n{done.stdout.strip()[-3000:]}")

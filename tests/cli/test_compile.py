@@ -1,19 +1,19 @@
-"""`pykbroker compile` says what it does, and what helps where it cannot."""
+"""`pykbroker compile` reports what it does, and how to fix what prevents it."""
 
 from __future__ import annotations
 
 import os
+import shutil
+import subprocess
 import sys
-import sysconfig
 from pathlib import Path
 
 import pytest
 
-import wire.records
 from pykbroker.cli.compile import compile as compile_command
 from pykbroker.errors import StartError
 from pykbroker.machine import compiling
-from wire.records import COMPILED
+from wire.records import EXTENSION_SOURCES
 
 run = compile_command.callback
 assert run is not None
@@ -21,66 +21,80 @@ assert run is not None
 
 @pytest.fixture(autouse=True)
 def package(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
-    """A copy of the loops, of which nothing is compiled, on a machine that could."""
-    for file in Path(wire.records.__file__).parent.glob("*.py"):
-        (tmp_path / file.name).write_bytes(file.read_bytes())
-    monkeypatch.setattr(compiling, "PACKAGE", tmp_path)
-    monkeypatch.setattr(compiling, "what_is_missing", lambda: None)
-    return tmp_path
+    """A copy of wire/records without an extension."""
+    unneeded = shutil.ignore_patterns("__pycache__", "compiled-*", "messages")
+    shutil.copytree(compiling.PACKAGE.parent, tmp_path / "wire", ignore=unneeded)
+    monkeypatch.setattr(compiling, "PACKAGE", tmp_path / "wire" / "records")
+    return compiling.PACKAGE
 
 
-def test_it_says_what_it_gets_and_where_the_loops_go(
+@pytest.fixture
+def has_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(compiling, "why_unavailable", lambda: None)
+
+
+def install_dummy_extension() -> None:
+    built = compiling.PACKAGE.parents[1] / compiling.extension_path(compiling.PACKAGE).relative_to(
+        compiling.PACKAGE
+    )
+    built.parent.mkdir()
+    built.write_bytes(b"not a shared library")
+    compiling.install_extension(built)
+
+
+@pytest.mark.usefixtures("has_compiler")
+def test_extension_is_built_once(
     package: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    asked = []
-    monkeypatch.setattr(compiling, "compile_alone", asked.append)
+    monkeypatch.setattr(compiling, "compile_in_temporary_environment", install_dummy_extension)
     run()
-    said = capsys.readouterr().out
-    assert [tool.partition("<")[0].partition(">")[0] for tool in asked[0]] == ["mypy", "setuptools"]
-    assert asked[0][0] in said
-    assert str(package) in said
+    assert str(package) in capsys.readouterr().out
+    run()
+    assert capsys.readouterr().out == "The C extension is already built.\n"
 
 
-def test_who_may_not_write_there_is_told_so_at_once(package: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("has_compiler")
+def test_read_only_package_is_reported(package: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "access", lambda path, mode: False)
-    with pytest.raises(StartError, match="you may not write to") as refused:
+    with pytest.raises(StartError, match="is not writable") as refused:
         run()
     assert str(package) in str(refused.value)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems are told so, and nothing of a compiler")
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems may be unsupported altogether")
 @pytest.mark.parametrize(
-    ("name", "value", "said"),
-    [("CC", "no-such-compiler", "there is no C compiler"), ("PYKBROKER_PLAIN", "1", "unset it first")],
+    ("name", "value", "reason"),
+    [("CC", "no-such-compiler", "there is no C compiler"), ("PYKBROKER_PLAIN", "1", "unset that")],
 )
-def test_what_stands_in_the_way_is_named(
-    name: str, value: str, said: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.undo()
-    monkeypatch.setattr(compiling, "is_there", lambda: False)
+def test_obstacle_is_named(name: str, value: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYKBROKER_PLAIN", raising=False)
     monkeypatch.setenv(name, value)
-    with pytest.raises(StartError, match=said):
+    with pytest.raises(StartError, match=reason):
         run()
 
 
-def test_what_a_tool_says_is_shown_when_it_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        compiling,
-        "compile_alone",
-        lambda tools: compiling.run([sys.executable, "-c", "print('no space'); exit(1)"], "."),
-    )
-    with pytest.raises(StartError, match=r"nothing was compiled(.|\n)*no space"):
+@pytest.mark.usefixtures("has_compiler")
+def test_output_of_a_failed_tool_is_shown(package: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    tool = [sys.executable, "-c", "print('no' + ' space'); exit(1)"]
+    monkeypatch.setattr(compiling, "compile_in_temporary_environment", lambda: compiling.run(tool, package))
+    with pytest.raises(StartError, match=r"remains plain Python(.|\n)*no space"):
         run()
 
 
-def test_loops_that_were_compiled_of_another_text_are_not_used(package: Path) -> None:
-    """Also where only the types have changed on which they rely."""
-    for text in ("walk.py", "batch.py"):
-        compiling.made_folder().mkdir()
-        for name in COMPILED:
-            assert not compiling.is_there(), "a run that was interrupted leaves some"
-            (compiling.made_folder() / f"{name}{sysconfig.get_config_var('EXT_SUFFIX')}").touch()
-        assert compiling.is_there()
-        with open(package / text, "a") as file:
-            file.write("# a newer version\n")
-        assert not compiling.is_there()
+@pytest.mark.parametrize("source", EXTENSION_SOURCES)
+def test_stale_extension_is_not_imported_and_later_deleted(package: Path, source: str) -> None:
+    def imported_file() -> Path:
+        program = "import importlib.util as u; print(u.find_spec('wire.records.parsing').origin)"
+        environ = os.environ | {"PYKBROKER_PLAIN": ""}
+        found = subprocess.check_output(
+            [sys.executable, "-c", program], cwd=package.parents[1], env=environ, text=True
+        )
+        return Path(found.strip()).resolve()
+
+    install_dummy_extension()
+    assert imported_file() == compiling.extension_path(package).resolve()
+    with open(package / source, "a") as file:
+        file.write("# edited\n")
+    assert imported_file() == (package / "parsing.py").resolve()
+    install_dummy_extension()
+    assert list(package.glob("compiled-*/*")) == [compiling.extension_path(package)]

@@ -21,8 +21,9 @@ from tests.cli.conftest import Run
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, read_header
 from wire.records.json_lines import line_of, record_of
 from wire.records.markers import EndMarker, build_marker
+from wire.records.parsing import RawRecords
 from wire.records.record import Record, build_batch, unpack_records
-from wire.records.retain import raw_records, with_records
+from wire.records.retain import with_records
 
 ODD = [
     Record(0, 1_700_000_000_000, None, b""),
@@ -271,7 +272,7 @@ def test_segments_of_a_compacted_topic(tmp_path: Path) -> None:
     batch = build_batch(records, base_offset=10, codec=Codec.GZIP, producer_id=1, base_sequence=0)
     header = read_header(batch)
     data = unpack_records(batch, header)
-    kept = [each for each in raw_records(data, header) if each.key != b"1"]
+    kept = [each for each in RawRecords(data, header) if each.key != b"1"]
     transactional = {"producer_epoch": 0, "attributes": TRANSACTIONAL_BIT}
     (tmp_path / "orders-3").mkdir()
     (tmp_path / "orders-3" / f"{10:020}.log").write_bytes(

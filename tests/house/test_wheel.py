@@ -6,9 +6,12 @@ import importlib.util
 import sys
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 import pytest
 from packaging.tags import Tag
+
+from pykbroker.machine import compiling
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such tags")
 
@@ -31,11 +34,11 @@ def test_the_tag_is_of_the_newest_function_that_a_module_needs(
     machine += [Tag("cp311", "abi3", platform) for platform in platforms]
     monkeypatch.setattr("packaging.tags.sys_tags", lambda: iter(machine))
     old, new = b"\0GLIBC_2.2.5\0GLIBC_2.14\0", b"\0GLIBC_2.9\0GLIBC_2.28\0"
-    assert hook.portable_tag([old, b""]) == "cp311-cp311-manylinux_2_17_x86_64"
-    assert hook.portable_tag([old, new]) == "cp311-cp311-manylinux_2_28_x86_64"
-    assert hook.portable_tag([b"GLIBC_2.40"]) is None
+    assert hook.manylinux_tag([old, b""]) == "cp311-cp311-manylinux_2_17_x86_64"
+    assert hook.manylinux_tag([old, new]) == "cp311-cp311-manylinux_2_28_x86_64"
+    assert hook.manylinux_tag([b"GLIBC_2.40"]) is None
     machine[:] = [Tag("cp311", "cp311", "musllinux_1_2_x86_64"), Tag("cp311", "cp311", "linux_x86_64")]
-    assert hook.portable_tag([b""]) is None
+    assert hook.manylinux_tag([b""]) is None
 
 
 def test_the_wheel_carries_the_conformance_suite(hook: ModuleType, tmp_path: Path) -> None:
@@ -58,3 +61,32 @@ def test_the_wheel_carries_the_conformance_suite(hook: ModuleType, tmp_path: Pat
         "compat-tests/cases/schema/test_answers.py": "pykbroker_conformance/cases/schema/test_answers.py",
     }
     assert hook.suite_files(tmp_path / "nowhere") == {}
+
+
+def build_wheel_data(hook: ModuleType) -> dict[str, Any]:
+    """Run the hook as hatchling does for a wheel, and return what it adds."""
+    data: dict[str, Any] = {"force_include": {}}
+    contents = hook.WheelContents(str(Path(__file__).parents[2]), {}, None, None, "dist", "wheel")
+    try:
+        contents.initialize("standard", data)
+    finally:
+        contents.finalize("standard", data, "")
+    return data
+
+
+@pytest.mark.parametrize("failure", ["no compiler", "failed build"])
+def test_wheel_falls_back_to_plain_python_unless_the_extension_is_required(
+    hook: ModuleType, failure: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(scratch: Path) -> Path:
+        raise compiling.BuildError(failure)
+
+    monkeypatch.setattr(compiling, "why_unavailable", lambda: failure if failure == "no compiler" else None)
+    monkeypatch.setattr(compiling, "build_tested_extension", fail)
+    monkeypatch.delenv("PYKBROKER_COMPILED", raising=False)
+    data = build_wheel_data(hook)
+    assert data.keys() == {"force_include"}
+    assert all(path.startswith("pykbroker_conformance/") for path in data["force_include"].values())
+    monkeypatch.setenv("PYKBROKER_COMPILED", "1")
+    with pytest.raises(RuntimeError, match=failure):
+        build_wheel_data(hook)

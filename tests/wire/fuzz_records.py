@@ -15,8 +15,8 @@ from wire.records.batch import MAGIC_OFFSET, MAGIC_V2, Codec, iterate_batches, r
 from wire.records.compression import compress
 from wire.records.convert import batch_of_messages, messages_of_batch
 from wire.records.legacy import build_wrapper, open_wrapper, read_messages, write_message
+from wire.records.parsing import summarize_records
 from wire.records.record import Record, build_batch, read_records, unpack_records
-from wire.records.walk import walk_records
 
 UNPACKED_BYTES = 256 * 1024
 NOW_MS = 1_700_000_000_000
@@ -85,7 +85,7 @@ def read_batches(data: Any) -> None:
         try_all(
             lambda at, head: verify_crc(data, head, at),
             lambda at, head: read_records(data, head, at, UNPACKED_BYTES),
-            lambda at, head: walk_records(unpack_records(data, head, at, UNPACKED_BYTES), head),
+            lambda at, head: summarize_records(unpack_records(data, head, at, UNPACKED_BYTES), head),
             lambda at, head: messages_of_batch(data, head, at, 0, limit=UNPACKED_BYTES),
             lambda at, head: messages_of_batch(data, head, at, 1, limit=UNPACKED_BYTES),
             arguments=(pos, header),

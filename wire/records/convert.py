@@ -41,7 +41,8 @@ from wire.records.legacy import (
     open_wrapper,
     write_message,
 )
-from wire.records.record import Record, feed_records, unpack_records, write_record
+from wire.records.parsing import decode_records
+from wire.records.record import Record, unpack_records, write_record
 
 MAX_DELTA = (1 << 63) - 1  # what a record's timestamp delta can hold
 FAST_GZIP = 1  # a level three times faster than the default: a wrapper is made anew for each fetch
@@ -168,7 +169,7 @@ def messages_of_batch(
     writer = _MessageWriter(magic, attributes, 0 if is_packed else from_offset, is_packed and magic == 1)
     level = FAST_GZIP if codec == Codec.GZIP else None
     try:
-        feed_records(data, header, writer)
+        decode_records(data, header, writer.append)
         if not is_packed or not writer.out:
             return bytes(writer.out)
         return build_wrapper(writer.out, codec, magic, writer.last, writer.newest, attributes, level)

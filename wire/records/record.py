@@ -1,18 +1,8 @@
-"""The records inside a v2 batch: reader, writer, and a walk that only checks.
-
-    length varint | attributes int8 | timestamp_delta varlong | offset_delta varint | key_length varint, key
-    | value_length varint, value | header count varint | { key_length varint, key | value_length varint, value } ...
-
-Varints are zigzag (KIP-98); -1 as a length is null, which a header's key may not be. The reader is strict: a record
-must take exactly the bytes that it announces, and the records exactly the bytes of the batch, or InvalidRecord is
-raised. The loops are long and flat on purpose: they run once for every record, and a call costs more than what it
-would do.
-"""
+"""Read and write the records of a v2 batch. parsing.py describes their format and has the loops that parse them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, Protocol
 
 from wire.records import batch as batches
 from wire.records.batch import (
@@ -25,24 +15,34 @@ from wire.records.batch import (
     InvalidRecord,
 )
 from wire.records.compression import DEFAULT_LIMIT, compress, decompress
-from wire.records.walk import CUT_OFF, VARLONG, read_long_varint, read_null, read_varint
+from wire.records.parsing import Header as Header
+from wire.records.parsing import Record as Record
+from wire.records.parsing import decode_records
 
-Header = tuple[str, bytes | None]
-SMALLEST_RECORD = 7  # length, attributes, two deltas, null key, null value, no headers: one byte each
+MIN_RECORD_SIZE = 7  # one byte each: length, attributes, two deltas, null key, null value, header count
 
 
-class Record(NamedTuple):
-    """One record. timestamp: ms, -1 for none. key and value: None for null (a null value is a tombstone)."""
+def read_varint(buf: bytes, pos: int, end: int) -> tuple[int, int]:
+    """Read the zigzag varint or varlong at `pos`, and return its value and the position after it.
 
-    offset: int
-    timestamp: int
-    key: bytes | None
-    value: bytes | None
-    headers: Sequence[Header] = ()
+    Raises:
+        InvalidRecord: The varint extends past `end` or is longer than 10 bytes.
+    """
+    raw = shift = 0
+    while pos < end:
+        byte = buf[pos]
+        pos += 1
+        raw |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            return (raw >> 1) ^ -(raw & 1), pos
+        shift += 7
+        if shift > 63:
+            raise InvalidRecord("a varint is longer than ten bytes")
+    raise InvalidRecord("a record is truncated inside a varint")
 
 
 def write_varint(out: bytearray, value: int) -> None:
-    """Appends `value` (at most 64 bits) as a zigzag varint."""
+    """Append `value` (at most 64 bits) as a zigzag varint."""
     raw = (value << 1) ^ (value >> 63)
     while raw > 0x7F:
         out.append(raw & 0x7F | 0x80)
@@ -51,13 +51,15 @@ def write_varint(out: bytearray, value: int) -> None:
 
 
 def unpack_records(batch: Buffer, header: BatchHeader, pos: int = 0, limit: int = DEFAULT_LIMIT) -> bytes:
-    """The records' bytes of the batch at `batch[pos:]`, decompressed.
+    """Return the decompressed records of the batch at `batch[pos:]` as bytes, at most `limit` of them.
 
-    Raises: InvalidRecord for an unknown codec or a number of records that the bytes cannot hold; CorruptBatch.
+    Raises:
+        InvalidRecord: The codec is unknown, the limit is exceeded, or the bytes cannot hold the batch's record count.
+        CorruptBatch: Decompression failed.
     """
     body = memoryview(batch)[pos + HEADER_SIZE : pos + header.batch_length + LOG_OVERHEAD]
     data = decompress(header.codec, body, limit)
-    if header.count < 0 or header.count * SMALLEST_RECORD > len(data):
+    if header.count < 0 or header.count * MIN_RECORD_SIZE > len(data):
         raise InvalidRecord(f"{len(data)} bytes cannot hold {header.count} records")
     return bytes(data)  # indexing bytes is faster than indexing a view, and slices of it are bytes
 
@@ -65,107 +67,15 @@ def unpack_records(batch: Buffer, header: BatchHeader, pos: int = 0, limit: int 
 def read_records(
     batch: Buffer, header: BatchHeader | None = None, pos: int = 0, limit: int = DEFAULT_LIMIT
 ) -> list[Record]:
-    """All records of the v2 batch at `batch[pos:]`. limit: bytes that they may unpack to.
+    """Decode all records of the v2 batch at `batch[pos:]`. `limit` bounds their decompressed size in bytes.
 
-    Raises: InvalidRecord, CorruptBatch.
+    Raises InvalidRecord or CorruptBatch.
     """
     if header is None:
         header = batches.read_header(batch, pos)
     records: list[Record] = []
-    feed_records(unpack_records(batch, header, pos, limit), header, records)
+    decode_records(unpack_records(batch, header, pos, limit), header, records.append)
     return records
-
-
-class Sink(Protocol):
-    """Takes records one by one: a list, or something that keeps none of them."""
-
-    def append(self, record: Record, /) -> None: ...
-
-
-def feed_records(data: bytes, header: BatchHeader, records: Sink) -> None:
-    """Appends each record in `data` (from `unpack_records`) to `records`.
-
-    Raises: InvalidRecord; the records before the bad one have been appended.
-    """
-    try:
-        at = _read_all(data, header, records)
-    except IndexError:
-        raise InvalidRecord(CUT_OFF) from None
-    if at != len(data):
-        raise InvalidRecord(f"{len(data) - at} bytes remain after the last record")
-
-
-def _read_all(data: bytes, header: BatchHeader, records: Sink) -> int:
-    """Reads `header.count` records; returns where the last one ends. Raises IndexError past the end of `data`."""
-    base_offset, base_timestamp = header.base_offset, header.base_timestamp
-    append_time = header.max_timestamp if header.is_log_append_time else None
-    size = len(data)
-    timestamp = append_time or 0
-    pos = 0
-    for index in range(header.count):
-        raw = data[pos]
-        pos += 1
-        if raw > 0x7F:
-            raw, pos = read_long_varint(data, pos, raw)
-        stop = -1 if raw & 1 else pos + (raw >> 1)
-        raw = data[pos + 1]
-        pos += 2  # the attributes byte, of which nothing is defined, and what was just read
-        if raw > 0x7F:
-            raw, pos = read_long_varint(data, pos, raw, VARLONG)
-        if append_time is None:
-            timestamp = base_timestamp + ((raw >> 1) ^ -(raw & 1))
-        raw = data[pos]
-        pos += 1
-        if raw > 0x7F:
-            raw, pos = read_long_varint(data, pos, raw)
-        offset = base_offset + ((raw >> 1) ^ -(raw & 1))
-        raw = data[pos]
-        pos += 1
-        if raw > 0x7F:
-            raw, pos = read_long_varint(data, pos, raw)
-        if raw & 1:
-            key = read_null(raw)
-        else:
-            end = pos + (raw >> 1)
-            key, pos = data[pos:end], end
-        raw = data[pos]
-        pos += 1
-        if raw > 0x7F:
-            raw, pos = read_long_varint(data, pos, raw)
-        if raw & 1:
-            value = read_null(raw)
-        else:
-            end = pos + (raw >> 1)
-            value, pos = data[pos:end], end
-        headers: Sequence[Header] = ()
-        if data[pos]:
-            headers, pos = _read_headers(data, pos)
-        else:
-            pos += 1
-        if pos != stop or stop > size:
-            raise InvalidRecord(f"record {index} does not take the bytes that it announces")
-        records.append(Record(offset, timestamp, key, value, headers))
-    return pos
-
-
-def _read_headers(data: bytes, pos: int) -> tuple[Sequence[Header], int]:
-    size = len(data)
-    count, pos = read_varint(data, pos, size)
-    if count < 0 or count * 2 > size - pos:
-        raise InvalidRecord(f"{size - pos} bytes cannot hold {count} record headers")
-    headers: list[Header] = []
-    for _ in range(count):
-        length, pos = read_varint(data, pos, size)
-        if not 0 <= length <= size - pos:
-            raise InvalidRecord(f"a record header's key of {length} bytes")
-        key = data[pos : pos + length].decode("utf-8", "surrogateescape")  # Kafka takes any bytes here
-        pos += length
-        length, pos = read_varint(data, pos, size)
-        if not -1 <= length <= size - pos:
-            raise InvalidRecord(f"a record header's value of {length} bytes")
-        headers.append((key, None if length < 0 else data[pos : pos + length]))
-        pos += max(length, 0)
-    return tuple(headers), pos
 
 
 def build_batch(

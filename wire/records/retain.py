@@ -14,8 +14,7 @@ sets the base timestamp to the first one that stays.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Sequence
 
 from wire.records import batch as batches
 from wire.records.batch import (
@@ -26,84 +25,12 @@ from wire.records.batch import (
     NO_TIMESTAMP,
     BatchHeader,
     Codec,
-    InvalidRecord,
 )
 from wire.records.compression import compress
+from wire.records.parsing import RawRecord
 from wire.records.record import write_varint
-from wire.records.walk import CUT_OFF, VARLONG, read_long_varint, read_null, skip_headers
 
 NEVER = (1 << 63) - 1
-
-
-class RawRecord(NamedTuple):
-    """A record and where it stands in its batch's unpacked records: `data[start:stop]`, behind the timestamp from `rest`."""
-
-    start: int
-    rest: int
-    stop: int
-    timestamp_delta: int  # ms; from the batch's base timestamp
-    offset: int
-    key: bytes | None
-    is_tombstone: bool
-
-
-_new_record = tuple.__new__
-
-
-def raw_records(data: bytes, header: BatchHeader) -> Iterator[RawRecord]:
-    """Every record in `data` (from `unpack_records`). Values and headers are passed over.
-
-    Raises: InvalidRecord; the records before the bad one have been given.
-    """
-    base_offset = header.base_offset
-    size = len(data)
-    pos = 0
-    try:
-        for index in range(header.count):
-            start = pos
-            raw = data[pos]
-            pos += 1
-            if raw > 0x7F:
-                raw, pos = read_long_varint(data, pos, raw)
-            stop = -1 if raw & 1 else pos + (raw >> 1)
-            raw = data[pos + 1]
-            pos += 2  # the attributes byte, of which nothing is defined, and what was just read
-            if raw > 0x7F:
-                raw, pos = read_long_varint(data, pos, raw, VARLONG)
-            rest = pos
-            delta = (raw >> 1) ^ -(raw & 1)
-            raw = data[pos]
-            pos += 1
-            if raw > 0x7F:
-                raw, pos = read_long_varint(data, pos, raw)
-            offset = base_offset + ((raw >> 1) ^ -(raw & 1))
-            raw = data[pos]
-            pos += 1
-            if raw > 0x7F:
-                raw, pos = read_long_varint(data, pos, raw)
-            if raw & 1:
-                key = read_null(raw)
-            else:
-                end = pos + (raw >> 1)
-                key, pos = data[pos:end], end
-            raw = data[pos]
-            pos += 1
-            if raw > 0x7F:
-                raw, pos = read_long_varint(data, pos, raw)
-            if raw & 1:
-                read_null(raw)
-                is_tombstone = True
-            else:
-                pos += raw >> 1
-                is_tombstone = False
-            pos = skip_headers(data, pos) if data[pos] else pos + 1
-            if pos != stop or stop > size:
-                raise InvalidRecord(f"record {index} does not take the bytes that it announces")
-            yield _new_record(RawRecord, (start, rest, stop, delta, offset, key, is_tombstone))
-    except IndexError:
-        raise InvalidRecord(CUT_OFF) from None
-    if pos != size:
-        raise InvalidRecord(f"{size - pos} bytes remain after the last record")
 
 
 def with_records(
@@ -118,7 +45,7 @@ def with_records(
     if not header.is_log_append_time:
         header = header._replace(max_timestamp=newest)
     if delete_horizon_ms is None:
-        body = b"".join([data[record.start : record.stop] for record in kept])
+        body = b"".join([data[record.start : record.end] for record in kept])
     else:
         base = min(delete_horizon_ms, NEVER)
         body = _counted_from(data, kept, header.base_timestamp - base)
@@ -134,7 +61,7 @@ def _counted_from(data: bytes, kept: Sequence[RawRecord], shift: int) -> bytes:
     for record in kept:
         body = bytearray(b"\x00")  # attributes: none are defined
         write_varint(body, record.timestamp_delta + shift)
-        body += data[record.rest : record.stop]
+        body += data[record.after_timestamp : record.end]
         write_varint(out, len(body))
         out += body
     return bytes(out)

@@ -26,7 +26,7 @@ from wire.records.batch import (
     require_v2,
 )
 from wire.records.compression import decompress
-from wire.records.walk import read_varint
+from wire.records.record import read_varint
 from wire.tool.meaning import time_text
 from wire.tool.messageset import message
 from wire.tool.trace import NUMBERS, Piece

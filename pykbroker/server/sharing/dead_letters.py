@@ -30,7 +30,8 @@ from pykbroker.server.peers.peer import Peer, PeerRequest
 from wire.errors import ErrorCode, WireError
 from wire.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from wire.records.batch import iterate_batches
-from wire.records.record import Record, build_batch, feed_records, unpack_records
+from wire.records.parsing import decode_records
+from wire.records.record import Record, build_batch, unpack_records
 
 ENABLED = "errors.deadletterqueue.group.enable"
 PRODUCE = PeerRequest(ProduceRequest, ProduceResponse, 9)
@@ -190,5 +191,5 @@ def unpacked(data: bytes, first: int, last: int) -> Contents:
     for position, header in iterate_batches(data):
         if header.base_offset <= last:
             with suppress(WireError):
-                feed_records(unpack_records(data, header, position), header, found)
+                decode_records(unpack_records(data, header, position), header, found.append)
     return found

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from wire.records.batch import Codec, CorruptBatch, InvalidRecord, read_header
-from wire.records.record import Record, build_batch, read_records, unpack_records, write_varint
-from wire.records.walk import ODD, check_records, read_varint, walk_records
+from wire.records.parsing import summarize_records, validate_records
+from wire.records.record import Record, build_batch, read_records, read_varint, unpack_records, write_varint
 
 optional_bytes = st.none() | st.binary(max_size=200)
 headers = st.lists(st.tuples(st.text(max_size=20), optional_bytes), max_size=3).map(tuple)
@@ -42,8 +42,8 @@ def test_records_round_trip_in_every_codec(listed: list[Record], codec: Codec, b
     assert read_records(batch) == expected
     assert read_records(memoryview(b"ab" + batch + b"cd"), pos=2) == expected
     header = read_header(batch)
-    walk = walk_records(unpack_records(batch, header), header)
-    assert walk.consecutive
+    walk = summarize_records(unpack_records(batch, header), header)
+    assert walk.has_consecutive_offsets
     assert walk.null_keys == sum(record.key is None for record in listed)
     assert walk.max_timestamp == max(record.timestamp for record in listed) == header.max_timestamp
     assert walk.min_timestamp == min(record.timestamp for record in listed)
@@ -85,7 +85,7 @@ def check_both(batch: bytes, **header_changes: int) -> None:
     with pytest.raises(InvalidRecord):
         read_records(batch, header)
     with pytest.raises(InvalidRecord):
-        walk_records(unpack_records(batch, header), header)
+        summarize_records(unpack_records(batch, header), header)
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 4, 1000, -1, 2**31 - 1])
@@ -103,7 +103,7 @@ def test_a_garbage_length_is_found(at: int, byte: bytes) -> None:
     outcomes = []
     for attempt in (
         lambda: read_records(batch, header),
-        lambda: walk_records(unpack_records(batch, header), header),
+        lambda: summarize_records(unpack_records(batch, header), header),
     ):
         try:
             attempt()
@@ -121,7 +121,7 @@ def test_garbage_raises_nothing_but_invalid_record(body: bytes, count: int) -> N
     batch = SAMPLE[:61] + body
     for attempt in (
         lambda: read_records(batch, header),
-        lambda: walk_records(unpack_records(batch, header), header),
+        lambda: summarize_records(unpack_records(batch, header), header),
     ):
         try:
             attempt()
@@ -152,19 +152,21 @@ def many(count: int, spread_ms: int = 1, **what: object) -> list[Record]:
         many(2, key=b"k" * 20_000, value=None),
         many(20, key=None, value=None),
         many(70, headers=(("name", b"value"), ("", None))),
-        many(700, headers=(("name", b"value"), ("", None))),  # more than a window of the compiled check
+        many(
+            700, headers=(("name", b"value"), ("", None))
+        ),  # longer than the interval at which the GIL is yielded
         [*many(400), *many(2, value=b"v" * 150_000), *many(400)],
     ],
 )
 def test_whole_records_are_let_through_and_no_other_count_of_them(records: list[Record]) -> None:
     data = memoryview(build_batch(records))[61:]
-    assert check_records(data, len(records)) == records[-1].timestamp - 1000
+    assert validate_records(data, len(records)) == records[-1].timestamp - 1000
     for count in (len(records) - 1, len(records) + 1, 1 << 30):
         with pytest.raises(InvalidRecord):
-            check_records(data, count)
+            validate_records(data, count)
     for cut in (data[:-1], bytes(data) + b"\0"):
         with pytest.raises(InvalidRecord):
-            check_records(cut, len(records))
+            validate_records(cut, len(records))
 
 
 @settings(max_examples=2000)
@@ -176,12 +178,12 @@ def test_the_quick_check_refuses_what_the_walk_refuses(
     data = bytearray(SAMPLE[61:])
     data[first % len(data)] = one
     data[second % len(data)] = two
-    is_bad = is_refused(lambda: walk_records(bytes(data), header))
-    assert is_refused(lambda: check_records(data, count)) == is_bad
+    is_bad = is_refused(lambda: summarize_records(bytes(data), header))
+    assert is_refused(lambda: validate_records(data, count)) == is_bad
     if not is_bad and count:
-        latest, walk = check_records(data, count), walk_records(bytes(data), header)
-        assert walk.consecutive or latest == ODD
-        assert latest in (ODD, walk.max_timestamp - header.base_timestamp)
+        latest, walk = validate_records(data, count), summarize_records(bytes(data), header)
+        assert walk.has_consecutive_offsets or latest is None
+        assert latest in (None, walk.max_timestamp - header.base_timestamp)
 
 
 def test_offset_deltas_that_do_not_count_up_are_noticed() -> None:
@@ -189,7 +191,7 @@ def test_offset_deltas_that_do_not_count_up_are_noticed() -> None:
     data = bytearray(SAMPLE[61:])
     assert data[4] == 0  # length takes two bytes, then attributes, timestamp delta, offset delta
     data[4] = 2
-    assert not walk_records(bytes(data), header).consecutive
+    assert not summarize_records(bytes(data), header).has_consecutive_offsets
 
 
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])

@@ -18,8 +18,9 @@ from wire.records.batch import (
     read_header,
     verify_crc,
 )
+from wire.records.parsing import RawRecord, RawRecords
 from wire.records.record import Record, build_batch, read_records, unpack_records
-from wire.records.retain import NEVER, RawRecord, raw_records, with_records, without_records
+from wire.records.retain import NEVER, with_records, without_records
 
 optional_bytes = st.none() | st.binary(max_size=200)
 headers = st.lists(st.tuples(st.text(max_size=20), optional_bytes), max_size=3).map(tuple)
@@ -32,7 +33,7 @@ horizons = st.none() | st.integers(0, 2**44) | st.just(NEVER) | st.just(NEVER + 
 def opened(batch: bytes) -> tuple[BatchHeader, bytes, list[RawRecord]]:
     header = read_header(batch)
     data = unpack_records(batch, header)
-    return header, data, list(raw_records(data, header))
+    return header, data, list(RawRecords(data, header))
 
 
 @given(st.lists(records, min_size=1, max_size=12), st.sampled_from(list(Codec)), horizons, st.data())
@@ -118,4 +119,4 @@ def test_damage_is_told() -> None:
     data = unpack_records(batch, header)
     for broken in (data[:-1], data + b"\0", b"\x7f" + data[1:], data[:4] + b"\x50" + data[5:]):
         with pytest.raises(InvalidRecord):
-            list(raw_records(broken, header))
+            list(RawRecords(broken, header))

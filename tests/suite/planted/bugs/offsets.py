@@ -20,7 +20,7 @@ BUGS = (
                 BY_TIME,
                 "TimestampOffset(record.timestamp, record.offset,",
                 "TimestampOffset(record.timestamp, header.base_offset"
-                " if header.codec and isinstance(self._wanted, First) else record.offset,",
+                " if header.codec and self._timestamp is not None else record.offset,",
             ),
         ),
     ),
@@ -35,7 +35,7 @@ BUGS = (
                 BY_TIME,
                 "TimestampOffset(record.timestamp, record.offset,",
                 "TimestampOffset(record.timestamp, header.last_offset"
-                " if header.codec and isinstance(self._wanted, Latest) else record.offset,",
+                " if header.codec and self._timestamp is None else record.offset,",
             ),
         ),
     ),
