@@ -1,13 +1,14 @@
-"""A schema registry: who writes records finds a number for his schema here, and who reads them the schema for the number.
+"""A schema registry: producers get an ID for a schema, and consumers get the schema for an ID.
 
-    names.py       subjects and their contexts         refusals.py   what clients are refused, by Confluent's numbers
-    stored.py      records of the topic _schemas       subjects.py   what they say together, which `apply` alone changes
-    deciding/      what a request writes and answers   schemas/      what a schema means, and which reads whose data
-    topic.py       makes the topic, if there is none   following.py  reads it
-    writing.py     writes it, and why no id is given twice
-    election.py    which registry of a cluster writes  http/         how clients ask
-    registry.py    all of them together
+    registry.py    starts and stops the components      http/          the REST API
+    names.py       subjects and contexts                refusals.py    error responses
+    fields.py      JSON fields with Jackson's coercion  contracts.py   metadata, rule sets and configs
+    stored.py      the records of the schemas topic     subjects.py    the state in memory
+    decisions/     what a write request appends         schemas/       parsing and compatibility
+    topic.py       creates the topic                    following.py   reads it
+    writing.py     writes it, with fencing              election.py    elects the registry that writes
+    values/        encodes and decodes records with their schemas, for the command line and tests
 
-A registry is a client of its cluster like any other, and no broker knows of it. It speaks Confluent's HTTP interface and
-keeps Confluent's records, so that theirs and Karapace can stand beside it, before it and after it.
+The registry is an ordinary client of its cluster. It has the REST API and the record format of Confluent Schema Registry,
+so Confluent's registry and Karapace can run alongside it, before it or after it.
 """

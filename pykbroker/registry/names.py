@@ -1,73 +1,73 @@
-"""Names of subjects. One may stand in a context: `:.shop:orders-value` is `orders-value` in the context `.shop`.
+"""Subject names and contexts (Confluent's QualifiedSubject).
 
-The default context `.` is left out. The name of a context alone, `:.shop:`, stands for all that is in it where settings are
-meant, and the context `.__GLOBAL` for all contexts.
+A subject can be qualified with a context: `:.shop:orders-value` is the subject `orders-value` in the context `.shop`. The
+default context `.` is omitted. For configs and modes, a context on its own (`:.shop:`) stands for all of its subjects,
+and the context `.__GLOBAL` stands for all contexts.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-DEFAULT = "."
-GLOBAL = ".__GLOBAL"
-ANY_CONTEXT = ":*:"
-"""How a prefix begins that is looked for in all contexts."""
-RESERVED = ("__GLOBAL", "__EMPTY")
+DEFAULT_CONTEXT = "."
+GLOBAL_CONTEXT = ".__GLOBAL"
+CONTEXT_WILDCARD = ":*:"
+"""A subject prefix that starts with this matches in every context."""
+RESERVED_SUBJECTS = ("__GLOBAL", "__EMPTY")
 
 
-class Name(NamedTuple):
+class QualifiedSubject(NamedTuple):
     context: str
     subject: str
 
     def __str__(self) -> str:
-        return prefix_of(self.context) + self.subject
+        return context_prefix(self.context) + self.subject
 
 
-def prefix_of(context: str) -> str:
-    """How the names in it begin."""
-    return "" if context == DEFAULT else f":{context}:"
+def context_prefix(context: str) -> str:
+    return "" if context == DEFAULT_CONTEXT else f":{context}:"
 
 
-def name_of(text: str) -> Name:
-    if text.startswith(":."):
-        context, _, subject = text[1:].partition(":")
-        return Name(context, subject)
-    return Name(DEFAULT, text)
+def parse_subject(name: str) -> QualifiedSubject:
+    if name.startswith(":."):
+        context, _, subject = name[1:].partition(":")
+        return QualifiedSubject(context, subject)
+    return QualifiedSubject(DEFAULT_CONTEXT, name)
 
 
-def normal(text: str) -> str:
-    """The one way to write a name: `:.:orders` is `orders`."""
-    return str(name_of(text))
+def normalize_subject(name: str) -> str:
+    """Return the canonical spelling of a name: `:.:orders` becomes `orders`."""
+    return str(parse_subject(name))
 
 
-def context_of(text: str) -> str:
-    return name_of(text).context
+def context_of(name: str) -> str:
+    return parse_subject(name).context
 
 
-def beside(parent: str, text: str) -> str:
-    """A name as the subject `parent` means it: without a context, it is in the same one."""
-    name = name_of(text)
-    return str(name if name.context != DEFAULT else Name(context_of(parent), name.subject))
+def qualify_with_parent(parent: str, name: str) -> str:
+    """Qualify a name that the subject `parent` uses. A name without a context is in the parent's context."""
+    context, subject = parse_subject(name)
+    return str(QualifiedSubject(context if context != DEFAULT_CONTEXT else context_of(parent), subject))
 
 
-def context_named(text: str) -> str:
-    """As people write one: `shop`, `.shop` or `:.shop:`. Raises: ValueError."""
+def parse_context(text: str) -> str:
+    """Return the context that `shop`, `.shop` or `:.shop:` names. Raise ValueError if the name is invalid."""
     bare = text.removeprefix(":").removesuffix(":")
     if ":" in bare:
-        raise ValueError(f"the name of a context has no colon, as {text[:100]!r} has")
+        raise ValueError(f"Invalid context {text[:100]!r}: a context name cannot contain a colon")
     return bare if bare.startswith(".") else f".{bare}"
 
 
-def is_valid(text: str, for_settings: bool = False) -> bool:
-    """Whether a subject may have this name. for_settings: it may be that of a context, too."""
-    name = name_of(text)
-    has_control = any(ord(sign) < 32 or 127 <= ord(sign) < 160 for sign in text)
-    return not has_control and name.subject not in RESERVED and (for_settings or name.context != GLOBAL)
+def is_valid_subject(name: str, allow_global_context: bool = False) -> bool:
+    context, subject = parse_subject(name)
+    has_control_character = any(ord(character) < 32 or 127 <= ord(character) < 160 for character in name)
+    is_reserved = subject in RESERVED_SUBJECTS or (context == GLOBAL_CONTEXT and not allow_global_context)
+    return not has_control_character and not is_reserved
 
 
-def is_within(text: str, scope: str | None) -> bool:
-    """Whether a subject is what `scope` names: itself, or something in that context. None: everything is."""
+def is_in_scope(name: str, scope: str | None) -> bool:
+    """Return whether `scope` is the subject itself, its context, the global context, or None for everything."""
     if scope is None:
         return True
-    name = name_of(scope)
-    return text == scope or (not name.subject and name.context in (GLOBAL, context_of(text)))
+    context, subject = parse_subject(scope)
+    return name == scope or (not subject and context in (GLOBAL_CONTEXT, context_of(name)))

@@ -1,17 +1,17 @@
-"""What clients are refused, by the numbers of Confluent's registry: the first three digits are the status of HTTP."""
+"""Error responses, with Confluent's error codes. The first three digits of a code are the HTTP status."""
 
 from __future__ import annotations
 
 from pykbroker.errors import shortened
 
-MOST_TEXT = 20_000  # characters: what is incompatible may quote a schema
+MAX_MESSAGE_LENGTH = 20_000  # In characters. The reasons for an incompatibility quote a schema.
 
 
-class Refused(Exception):
-    """code: `error_code` of the answer."""
+class RegistryError(Exception):
+    """A request failed. `code` is the `error_code` of the response."""
 
     def __init__(self, code: int, message: str) -> None:
-        super().__init__(shortened(message, MOST_TEXT))
+        super().__init__(shortened(message, MAX_MESSAGE_LENGTH))
         self.code = code
 
     @property
@@ -19,109 +19,111 @@ class Refused(Exception):
         return self.code if self.code < 1000 else self.code // 100
 
 
-def no_subject(subject: str) -> Refused:
-    return Refused(40401, f"Subject '{subject}' not found.")
+def subject_not_found(subject: str) -> RegistryError:
+    return RegistryError(40401, f"Subject '{subject}' not found.")
 
 
-def no_version(version: int | str) -> Refused:
-    return Refused(40402, f"Version {version} not found.")
+def version_not_found(version: int | str) -> RegistryError:
+    return RegistryError(40402, f"Version {version} not found.")
 
 
-def no_schema(number: int | str | None = None) -> Refused:
-    return Refused(40403, "Schema not found" if number is None else f"Schema {number} not found")
+def schema_not_found(schema_id: int | str | None = None) -> RegistryError:
+    return RegistryError(40403, "Schema not found" if schema_id is None else f"Schema {schema_id} not found")
 
 
-def subject_is_deleted(subject: str) -> Refused:
-    return Refused(
+def subject_soft_deleted(subject: str) -> RegistryError:
+    return RegistryError(
         40404, f"Subject '{subject}' was soft deleted. Set permanent=true to delete it permanently."
     )
 
 
-def subject_is_there(subject: str) -> Refused:
-    return Refused(40405, f"Subject '{subject}' was not deleted first before being permanently deleted")
+def subject_not_soft_deleted(subject: str) -> RegistryError:
+    return RegistryError(40405, f"Subject '{subject}' was not deleted first before being permanently deleted")
 
 
-def version_is_deleted(subject: str, version: int) -> Refused:
-    what = f"Subject '{subject}' Version {version}"
-    return Refused(40406, f"{what} was soft deleted. Set permanent=true to delete it permanently.")
+def version_soft_deleted(subject: str, version: int) -> RegistryError:
+    prefix = f"Subject '{subject}' Version {version}"
+    return RegistryError(40406, f"{prefix} was soft deleted. Set permanent=true to delete it permanently.")
 
 
-def version_is_there(subject: str, version: int) -> Refused:
-    what = f"Subject '{subject}' Version {version}"
-    return Refused(40407, f"{what} was not deleted first before being permanently deleted")
+def version_not_soft_deleted(subject: str, version: int) -> RegistryError:
+    prefix = f"Subject '{subject}' Version {version}"
+    return RegistryError(40407, f"{prefix} was not deleted first before being permanently deleted")
 
 
-def no_compatibility(subject: str) -> Refused:
-    return Refused(40408, f"Subject '{subject}' does not have subject-level compatibility configured")
+def config_not_found(subject: str) -> RegistryError:
+    return RegistryError(40408, f"Subject '{subject}' does not have subject-level compatibility configured")
 
 
-def no_mode(subject: str) -> Refused:
-    return Refused(40409, f"Subject '{subject}' does not have subject-level mode configured")
+def mode_not_found(subject: str) -> RegistryError:
+    return RegistryError(40409, f"Subject '{subject}' does not have subject-level mode configured")
 
 
-def incompatible(subject: str, why: str) -> Refused:
-    what = f'Schema being registered is incompatible with an earlier schema for subject "{subject}"'
-    return Refused(409, f"{what}, details: {why}")
+def incompatible_schema(subject: str, reason: str) -> RegistryError:
+    prefix = f'Schema being registered is incompatible with an earlier schema for subject "{subject}"'
+    return RegistryError(409, f"{prefix}, details: {reason}")
 
 
-def invalid_schema(why: str) -> Refused:
-    return Refused(42201, why)
+def invalid_schema(reason: str) -> RegistryError:
+    return RegistryError(42201, reason)
 
 
-def invalid_version(version: str) -> Refused:
+def invalid_version(version: str) -> RegistryError:
     allowed = 'Allowed values are between [1, 2^31-1] and the string "latest"'
-    return Refused(42202, f"The specified version '{version:.100}' is not a valid version id. {allowed}")
+    return RegistryError(
+        42202, f"The specified version '{version:.100}' is not a valid version id. {allowed}"
+    )
 
 
-def invalid_level() -> Refused:
+def invalid_compatibility_level() -> RegistryError:
     levels = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive"
-    return Refused(42203, f"Invalid compatibility level. Valid values are {levels}")
+    return RegistryError(42203, f"Invalid compatibility level. Valid values are {levels}")
 
 
-def invalid_mode(why: str = "Valid values are READWRITE, READONLY, IMPORT and FORWARD.") -> Refused:
-    return Refused(42204, f"Invalid mode. {why}")
+def invalid_mode(reason: str = "Valid values are READWRITE, READONLY, IMPORT and FORWARD.") -> RegistryError:
+    return RegistryError(42204, f"Invalid mode. {reason}")
 
 
-def not_permitted(why: str) -> Refused:
-    return Refused(42205, why)
+def not_permitted(reason: str) -> RegistryError:
+    return RegistryError(42205, reason)
 
 
-def is_referenced(subject: str, version: int) -> Refused:
-    return Refused(
+def reference_exists(subject: str, version: int) -> RegistryError:
+    return RegistryError(
         42206, f"One or more references exist to the schema {{subject={subject},version={version}}}."
     )
 
 
-def invalid_subject(subject: str) -> Refused:
-    return Refused(42208, f"The specified subject '{subject:.200}' is not a valid subject.")
+def invalid_subject(subject: str) -> RegistryError:
+    return RegistryError(42208, f"The specified subject '{subject:.200}' is not a valid subject.")
 
 
-def too_large() -> Refused:
-    hint = "the setting max.message.bytes of the topic _schemas says how large it may be"
-    return Refused(42209, f"The schema is too large to be stored; {hint}")
+def schema_too_large() -> RegistryError:
+    hint = "the limit is max.message.bytes of the schemas topic"
+    return RegistryError(42209, f"The schema is too large to be stored; {hint}")
 
 
-def invalid_rules(why: str) -> Refused:
-    return Refused(42210, why)
+def invalid_rule_set(reason: str) -> RegistryError:
+    return RegistryError(42210, reason)
 
 
-def context_has_subjects(context: str) -> Refused:
-    return Refused(42211, f"The specified context '{context}' is not empty.")
+def context_not_empty(context: str) -> RegistryError:
+    return RegistryError(42211, f"The specified context '{context}' is not empty.")
 
 
-def store_failed(why: str) -> Refused:
-    return Refused(50001, f"The records of the registry could not be written: {why}")
+def store_failed(reason: str) -> RegistryError:
+    return RegistryError(50001, f"The schemas topic is unavailable: {reason}")
 
 
-def too_slow(why: str) -> Refused:
-    return Refused(
-        50002, f"The brokers did not store it in time: {why.rstrip('.')}. It may have been stored: ask again."
+def operation_timeout(reason: str) -> RegistryError:
+    return RegistryError(
+        50002, f"The write timed out: {reason.rstrip('.')}. It may have succeeded; retry the request."
     )
 
 
-def not_forwarded(writer: str, why: str) -> Refused:
-    return Refused(50003, f"The registry that writes, {writer}, did not take the request: {why}")
+def forwarding_failed(leader: str, reason: str) -> RegistryError:
+    return RegistryError(50003, f"Cannot forward the request to the leader at {leader}: {reason}")
 
 
-def no_writer() -> Refused:
-    return Refused(50004, "No registry that may write is known now. Ask again in a moment.")
+def unknown_leader() -> RegistryError:
+    return RegistryError(50004, "The registry has no leader at the moment. Retry the request.")

@@ -1,36 +1,46 @@
-"""The records of the topic `_schemas`, byte for byte as Confluent's registry writes them: JSON as key and as value.
+"""The records of the `_schemas` topic, byte for byte as Confluent's registry writes them. Keys and values are JSON.
 
-    SCHEMA          subject, version     a version of a subject: its id, its text, and whether it is deleted for now
-    CONFIG, MODE    subject or context   settings, of all subjects if none is named
-    DELETE_SUBJECT  subject              deletes all its versions up to one for now
-    CLEAR_SUBJECT   subject              forgets what is deleted of it
-    CONTEXT         tenant, context      there is such a context
-    NOOP            -                    changes nothing; writing.py tells what ours say
+    key type        key fields           value
+    SCHEMA          subject, version     a version of a subject: its ID, its text, and whether it is soft-deleted
+    CONFIG, MODE    subject or context   the config or mode; without a subject, the global one
+    DELETE_SUBJECT  subject              soft-deletes the subject's versions up to a given one
+    CLEAR_SUBJECT   subject              hard-deletes the subject's soft-deleted versions
+    CONTEXT         tenant, context      the context exists
+    NOOP            -                    changes nothing for other registries; writing.py describes ours
 
-A null in place of a value removes what the key names. The topic is compacted, so a key has to be the same bytes each time.
+A tombstone removes what its key names. The topic is compacted, so a key must have the same bytes every time.
 """
 
 from __future__ import annotations
 
 import json
+from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from hashlib import md5
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from pykbroker.registry.shapes import KINDS_OF_RULES, check_metadata, check_rule_set
+from pykbroker.registry.contracts import (
+    METADATA_FIELDS,
+    RULE_FIELDS,
+    config_fields,
+    parse_metadata,
+    parse_rule_set,
+    rules_of,
+)
+from pykbroker.registry.fields import Document, read_fields
 
 TOPIC = "_schemas"
 SCHEMA, CONFIG, MODE, CONTEXT, NOOP = "SCHEMA", "CONFIG", "MODE", "CONTEXT", "NOOP"
 DELETE_SUBJECT, CLEAR_SUBJECT = "DELETE_SUBJECT", "CLEAR_SUBJECT"
 TENANT = "default"
 AVRO = "AVRO"
-
-Document = Mapping[str, Any]
+MALFORMED = (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError)
+"""What parsing a malformed record can raise."""
 
 
 class Key(NamedTuple):
-    """name: of a subject or a context; None: all of them. version: of a SCHEMA."""
+    """The key of a record. `name` is a subject or a context, or None for the global scope."""
 
     kind: str
     name: str | None = None
@@ -38,14 +48,14 @@ class Key(NamedTuple):
 
 
 class Change(NamedTuple):
-    """One record. value: None removes what the key names."""
+    """A record to be written. A `value` of None is a tombstone."""
 
     key: Key
     value: Document | None
 
 
 class Reference(NamedTuple):
-    """name: by which the schema knows the other one."""
+    """A stored schema reference. `name` is what the referring schema calls the other one."""
 
     name: str
     subject: str
@@ -53,7 +63,12 @@ class Reference(NamedTuple):
 
 
 class Version(NamedTuple):
-    """A schema as a version of a subject. metadata, rules: as they came."""
+    """One version of a subject (Confluent's SchemaValue).
+
+    Attributes:
+        md5: The digest that the version was registered with, or empty to compute it. It differs from `content_digest` if
+            the metadata or rules were stored in another form, and so keeps the GUID that clients know.
+    """
 
     subject: str
     version: int
@@ -62,125 +77,148 @@ class Version(NamedTuple):
     type: str = AVRO
     references: tuple[Reference, ...] = ()
     metadata: Document | None = None
-    rules: Document | None = None
+    rule_set: Document | None = None
     is_deleted: bool = False
     timestamp_ms: int = 0
+    md5: bytes = b""
 
     @property
     def key(self) -> Key:
         return Key(SCHEMA, self.subject, self.version)
 
     @property
+    def content_digest(self) -> bytes:
+        return digest_of(self.text, self.references, self.metadata, self.rule_set)
+
+    @property
     def digest(self) -> bytes:
-        """The same for the same content, in every registry."""
-        return digest_of(self.text, self.references, self.metadata, self.rules)
+        return self.md5 or self.content_digest
 
     @property
     def guid(self) -> str:
         return str(UUID(bytes=self.digest))
 
     def change(self) -> Change:
-        """The record that makes it so."""
+        """Return the record that stores this version."""
         value: dict[str, Any] = {"subject": self.subject, "version": self.version, "id": self.id}
+        if self.guid != self._replace(md5=b"").guid:
+            value["md5"] = b64encode(self.md5).decode()
         if self.type != AVRO:
             value["schemaType"] = self.type
         if self.references:
-            value["references"] = [each._asdict() for each in self.references]
+            value["references"] = [reference._asdict() for reference in self.references]
         if self.metadata is not None:
             value["metadata"] = self.metadata
-        if self.rules is not None:
-            value["ruleSet"] = self.rules
+        if self.rule_set is not None:
+            value["ruleSet"] = self.rule_set
         return Change(self.key, {**value, "schema": self.text, "deleted": self.is_deleted})
 
 
+def settings_change(kind: str, scope: str | None, fields: Document) -> Change:
+    """Return a record whose value repeats the subject of its key."""
+    return Change(Key(kind, scope), fields if scope is None else {"subject": scope, **fields})
+
+
 def written(document: Any) -> bytes:
-    return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode()
+    """Serialize a record's value. An unpaired surrogate becomes a JSON escape."""
+    return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
 def written_key(key: Key) -> bytes:
-    found: dict[str, Any] = {"keytype": key.kind}
+    fields: dict[str, Any] = {"keytype": key.kind}
     if key.kind == CONTEXT:
-        return written({**found, "tenant": TENANT, "context": key.name, "magic": 0})
+        return written({**fields, "tenant": TENANT, "context": key.name, "magic": 0})
     if key.name is not None:
-        found["subject"] = key.name
+        fields["subject"] = key.name
     if key.kind == SCHEMA:
-        return written({**found, "version": key.version, "magic": 1})
-    return written({**found, "magic": 0})
+        return written({**fields, "version": key.version, "magic": 1})
+    return written({**fields, "magic": 0})
 
 
 def read_key(data: bytes | None) -> Key | None:
-    """None: nothing that this registry knows."""
+    """Parse a record's key. Return None if it is malformed."""
     try:
-        found = json.loads(data or b"null")
-        kind = found["keytype"]
-        name = found.get("context" if kind == CONTEXT else "subject")
-        key = Key(str(kind), name, int(found["version"]) if kind == SCHEMA else 0)
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        fields = json.loads(data or b"null")
+        kind = fields["keytype"]
+        name = fields.get("context" if kind == CONTEXT else "subject")
+        key = Key(str(kind), name, int(fields["version"]) if kind == SCHEMA else 0)
+    except MALFORMED:
         return None
-    return key if name is None or isinstance(name, str) else None
+    return key if isinstance(name, str) or (name is None and kind != SCHEMA) else None
 
 
 def read_value(data: bytes | None) -> Document | None:
-    """None: what the key names is removed."""
+    """Parse a record's value. Return None for a tombstone, and an empty object for malformed JSON."""
     try:
-        found = json.loads(data) if data else None
+        value = json.loads(data) if data else None
     except (ValueError, RecursionError):
-        return {}  # it says nothing that could be applied
-    return found if isinstance(found, dict) else None
+        return {}
+    return value if isinstance(value, dict) else None
 
 
 def read_version(value: Document, timestamp_ms: int) -> Version:
-    """Raises: ValueError, TypeError, KeyError, where somebody else has written what is none."""
-    references = value.get("references") or ()
-    check_metadata(value.get("metadata"))
-    check_rule_set(value.get("ruleSet"))
+    """Parse the value of a SCHEMA record. Raise one of MALFORMED if another program wrote something else."""
     text, subject = value["schema"], value["subject"]
     if not isinstance(text, str) or not isinstance(subject, str):
-        raise TypeError("a schema and its subject are text")
+        raise TypeError("the schema and the subject must be strings")
+    references = tuple(
+        Reference(str(each["name"]), str(each["subject"]), int(each["version"]))
+        for each in value.get("references") or ()
+    )
+    metadata, rule_set = value.get("metadata"), value.get("ruleSet")
+    digest = b64decode(value.get("md5") or "")
     return Version(
         subject,
         int(value["version"]),
         int(value["id"]),
         text,
         str(value.get("schemaType") or AVRO),
-        tuple(Reference(str(r["name"]), str(r["subject"]), int(r["version"])) for r in references),
-        value.get("metadata"),
-        value.get("ruleSet"),
+        references,
+        None if metadata is None else parse_metadata(metadata, is_stored=True),
+        None if rule_set is None else parse_rule_set(rule_set, is_stored=True),
         bool(value.get("deleted", False)),
         timestamp_ms,
+        digest if len(digest) == 16 else digest_of(text, references, metadata, rule_set),
     )
 
 
-# -- the digest ------------------------------------------------------------------------------------------------------------
+def read_config(value: Document) -> Document:
+    fields = {name: item for name, item in value.items() if name != "subject"}
+    return read_fields(fields, config_fields(is_stored=True), is_stored=True)
 
-RULE_FIELDS = ("name", "doc", "kind", "mode", "type", "tags", "params", "expr", "onSuccess", "onFailure")
-"""In the order in which Confluent's registry takes them."""
+
+def lacks_rule_kind(value: Document) -> bool:
+    """Return whether a record has a rule without `kind`. Commit 0354a9da wrote those, and Confluent cannot read them."""
+    rule_sets = (value.get(name) for name in ("ruleSet", "defaultRuleSet", "overrideRuleSet"))
+    return any(rule.get("kind") is None for rule_set in rule_sets for rule in rules_of(rule_set))
 
 
 def digest_of(
-    text: str, references: Sequence[Reference], metadata: Document | None, rules: Document | None
+    text: str, references: Sequence[Reference], metadata: Document | None, rule_set: Document | None
 ) -> bytes:
-    found = md5(text.encode(), usedforsecurity=False)
+    """Return the MD5 that Confluent's registry computes for this content. It is also the schema's GUID."""
+    digest = md5(hashed_bytes(text), usedforsecurity=False)
     for name, subject, version in references:
-        found.update(name.encode() + subject.encode() + version.to_bytes(4, "big", signed=True))
+        digest.update(hashed_bytes(name + subject) + version.to_bytes(4, "big", signed=True))
     if metadata is not None:
-        found.update(b"\x01")
-        for part in "tags", "properties", "sensitive":
-            found.update(in_order(metadata.get(part)))
-    if rules is not None:
-        found.update(b"\x01")
-        for kind in KINDS_OF_RULES:
-            for rule in rules.get(kind) or ():
-                found.update(b"".join(in_order(rule.get(field)) for field in RULE_FIELDS))
-                found.update(b"\x01" * bool(rule.get("disabled")))
-        found.update(in_order(rules.get("enableAt")))
-    return found.digest()
+        digest.update(b"\x01")
+        for field in METADATA_FIELDS:
+            digest.update(hashed_bytes(metadata.get(field)))
+    if rule_set is not None:
+        digest.update(b"\x01")
+        for rule in rules_of(rule_set):
+            digest.update(
+                b"".join(hashed_bytes(rule.get(field)) for field in RULE_FIELDS if field != "disabled")
+            )
+            digest.update(b"\x01" * bool(rule.get("disabled")))
+        digest.update(hashed_bytes(rule_set.get("enableAt")))
+    return digest.digest()
 
 
-def in_order(value: Any) -> bytes:
-    """All text in it, sorted where the order means nothing."""
+def hashed_bytes(value: Any) -> bytes:
+    """Concatenate the strings in a value, with maps and sets sorted. As in Java, an unpaired surrogate becomes "?"."""
     if isinstance(value, Mapping):
-        return b"".join(name.encode() + in_order(value[name]) for name in sorted(value))
+        return b"".join(hashed_bytes(name) + hashed_bytes(value[name]) for name in sorted(value))
     if isinstance(value, list):
-        return b"".join(sorted(str(each).encode() for each in value))
-    return b"" if value is None else str(value).encode()
+        return b"".join(sorted(hashed_bytes(str(item)) for item in value))
+    return b"" if value is None else str(value).encode(errors="replace")

@@ -1,9 +1,10 @@
-"""What the records of the topic say together: all subjects, their versions and settings. `apply` alone changes it.
+"""The registry's state in memory: subjects, versions, configs and modes (Confluent's LookupCache). Only `apply` changes it.
 
-An id is held by the schema that had it first in the topic's order. A record that gives it to another one counts for nothing,
-here as in Confluent's registry. `highest` is remembered also of what was deleted for good, so that no id comes again.
+An ID belongs to the first schema that has it in the topic. A record that gives the ID to another schema is ignored, as in
+Confluent's registry. `highest_ids` also covers hard-deleted schemas, so that no ID is ever reused.
 
-One thread applies records while others ask. `whole` has them take turns, so that nobody sees a change half done.
+One thread applies records while others read. A lock keeps readers from seeing a half-applied record. Every request needs
+that lock, so methods that scan all subjects hold it only to take a snapshot.
 """
 
 from __future__ import annotations
@@ -12,83 +13,113 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from functools import wraps
 from threading import RLock
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from pykbroker.program_log import get_logger
+from pykbroker.registry.fields import Document
 from pykbroker.registry.names import (
-    ANY_CONTEXT,
-    DEFAULT,
-    GLOBAL,
-    beside,
+    CONTEXT_WILDCARD,
+    DEFAULT_CONTEXT,
+    GLOBAL_CONTEXT,
     context_of,
-    is_within,
-    name_of,
-    prefix_of,
+    context_prefix,
+    is_in_scope,
+    parse_subject,
+    qualify_with_parent,
 )
-from pykbroker.registry.stored import Change, Document, Key, Version, read_version, written_key
+from pykbroker.registry.stored import (
+    CONFIG,
+    MALFORMED,
+    SCHEMA,
+    Change,
+    Key,
+    Version,
+    lacks_rule_kind,
+    read_config,
+    read_version,
+    settings_change,
+    written_key,
+)
 
 logger = get_logger(__name__)
 
-HIGHEST = "highestIds"
-"""In the value of a NOOP: context -> the highest id that was ever given there."""
-USUAL_LEVEL = "BACKWARD"
-USUAL_MODE = "READWRITE"
+HIGHEST_IDS = "highestIds"
+"""The field of a NOOP record that holds the highest ID ever assigned in each context."""
+DEFAULT_CONFIG = {"compatibilityLevel": "BACKWARD", "validateFields": False, "validateNewSchemas": True}
+DEFAULT_MODE = "READWRITE"
+INHERITED_FIELDS = (
+    "normalize",
+    "validateFields",
+    "validateNewSchemas",
+    "validateRules",
+    "compatibilityPolicy",
+    "compatibilityGroup",
+)
+"""What a subject with a config of its own still takes from the global config."""
 
-Setting = TypeVar("Setting")
-
-Place = tuple[str, int]
-"""A subject and the number of a version."""
-
-
+SubjectVersion = tuple[str, int]
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def whole(method: Callable[Concatenate[Subjects, P], T]) -> Callable[Concatenate[Subjects, P], T]:
-    """Nothing changes while it runs, or nothing is read while it changes something."""
-
+def synchronized(method: Callable[Concatenate[Subjects, P], T]) -> Callable[Concatenate[Subjects, P], T]:
     @wraps(method)
-    def alone(self: Subjects, /, *args: P.args, **named: P.kwargs) -> T:
-        with self._turn:
-            return method(self, *args, **named)
+    def locked(self: Subjects, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        with self._lock:
+            return method(self, *args, **kwargs)
 
-    return alone
+    return locked
 
 
 class Subjects:
-    def __init__(self) -> None:
-        self._turn = RLock()
+    """The result of all records applied so far.
+
+    Args:
+        default_config: Overrides DEFAULT_CONFIG. It applies wherever no stored config has the field.
+        is_mode_mutable: Whether clients may change modes (`mode.mutability`).
+    """
+
+    def __init__(self, default_config: Document = DEFAULT_CONFIG, is_mode_mutable: bool = True) -> None:
+        self._default_config = {**DEFAULT_CONFIG, **default_config}
+        self.is_mode_mutable = is_mode_mutable
+        self._lock = RLock()
         self._versions: dict[str, dict[int, Version]] = {}
-        self._ids: dict[str, dict[int, dict[str, int]]] = defaultdict(dict)
-        """context -> id -> subject -> its latest version with this id."""
-        self._digests: dict[str, dict[bytes, int]] = defaultdict(dict)
-        self._referents: dict[Place, set[Place]] = defaultdict(set)
-        self._spellings: dict[Key, set[bytes]] = defaultdict(set)
-        self.highest: dict[str, int] = {}
+        self._users_by_id: dict[tuple[str, int], dict[str, set[int]]] = {}
+        """For each context and ID, the subjects and their version numbers that have the ID."""
+        self._ids_by_digest: dict[tuple[str, bytes], int] = {}
+        self._referrers: dict[SubjectVersion, set[SubjectVersion]] = defaultdict(set)
+        self._foreign_keys: dict[Key, set[bytes]] = defaultdict(set)
+        self._needs_repair: set[Key] = set()
+        self.highest_ids: dict[str, int] = {}
         self.configs: dict[str | None, Document] = {}
         self.modes: dict[str | None, str] = {}
         self.contexts: dict[str, None] = {}
 
-    # -- what changes it ---------------------------------------------------------------------------------------------------
+    # Applying records
 
-    @whole
+    @synchronized
     def apply(self, key: Key, value: Document | None, timestamp_ms: int = 0, raw_key: bytes = b"") -> None:
-        """raw_key: how the record spells its key, where somebody else has written it."""
+        """Apply one record. `raw_key` is its key as bytes, which another registry may have serialized differently."""
         if raw_key and raw_key != written_key(key):
-            self._spellings[key].add(raw_key)
+            self._foreign_keys[key].add(raw_key)
         try:
             self._apply(key, value, timestamp_ms)
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
-            logger.warning(
-                "a record of the schema registry makes no sense and is left out: %.200s: %r", key, error
-            )
+            self._needs_repair.discard(key)
+            if value is not None and lacks_rule_kind(value):
+                self._needs_repair.add(key)
+        except MALFORMED as error:
+            logger.warning("Skipping a malformed record in the schemas topic: %.200s: %.200r", key, error)
 
     def _apply(self, key: Key, value: Document | None, timestamp_ms: int) -> None:
         match key.kind:
+            case "SCHEMA" if value is not None:
+                self._put(
+                    read_version(value, timestamp_ms)._replace(subject=key.name or "", version=key.version)
+                )
             case "SCHEMA":
-                self._put(key, None if value is None else read_version(value, timestamp_ms))
+                self._remove(key.name or "", key.version)
             case "CONFIG" if value is not None:
-                self.configs[key.name] = without_subject(value)
+                self.configs[key.name] = read_config(value)
             case "CONFIG":
                 self.configs.pop(key.name, None)
             case "MODE" if value is not None:
@@ -101,37 +132,40 @@ class Subjects:
                 else:
                     self.contexts[key.name] = None
             case "DELETE_SUBJECT" if value is not None:
-                for version in list(self._versions.get(value["subject"], {}).values()):
-                    if version.version <= value["version"] and not version.is_deleted:
-                        self._put(version.key, version._replace(is_deleted=True))
+                versions = self._versions.get(value["subject"], {})
+                for number, version in versions.items():
+                    if number <= value["version"]:
+                        versions[number] = version._replace(is_deleted=True)
             case "CLEAR_SUBJECT" if value is not None:
-                for version in [*self.versions(within=value.get("subject"))]:
+                for version in [*self.versions_in_scope(value.get("subject"))]:
                     if version.is_deleted:
-                        self._put(version.key, None)
+                        self._remove(version.subject, version.version)
             case "NOOP" if value is not None:
-                for context, number in value.get(HIGHEST, {}).items():
-                    self.highest[context] = max(self.highest.get(context, 0), int(number))
+                for context, schema_id in value.get(HIGHEST_IDS, {}).items():
+                    self._raise_highest_id(context, int(schema_id))
 
-    def _put(self, key: Key, new: Version | None) -> None:
-        assert key.name is not None, "a version is one of a subject"
-        context = context_of(key.name)
-        if new is not None:
-            self.highest[context] = max(self.highest.get(context, 0), new.id)
-            holder = self.with_id(new.id, context)
-            if holder is not None and holder.text != new.text:
-                logger.warning("id %d is given to a second schema, by %s; it keeps the first", new.id, key)
-                return
-        self._remove(key.name, key.version)
-        if new is None:
-            return
-        self._versions.setdefault(key.name, {})[key.version] = new
-        held = self._ids[context].setdefault(new.id, {})
-        held[key.name] = max(key.version, held.get(key.name, 0))
-        self._digests[context][new.digest] = new.id
-        for reference in new.references:
-            self._referents[beside(key.name, reference.subject), reference.version].add(
-                (key.name, key.version)
+    def _raise_highest_id(self, context: str, schema_id: int) -> None:
+        self.highest_ids[context] = max(self.highest_ids.get(context, 0), schema_id)
+
+    def _put(self, new: Version) -> None:
+        context, digests = context_of(new.subject), (new.digest, new.content_digest)
+        self._raise_highest_id(context, new.id)
+        holder = self.by_id(new.id, context)
+        if holder is not None and holder.text != new.text:
+            logger.warning(
+                "Ignoring version %d of subject %.200s: its ID %d belongs to another schema",
+                new.version,
+                new.subject,
+                new.id,
             )
+            return
+        self._remove(new.subject, new.version)
+        self._versions.setdefault(new.subject, {})[new.version] = new
+        self._users_by_id.setdefault((context, new.id), {}).setdefault(new.subject, set()).add(new.version)
+        for digest in digests:
+            self._ids_by_digest[context, digest] = new.id
+        for target in reference_targets(new):
+            self._referrers[target].add((new.subject, new.version))
 
     def _remove(self, subject: str, number: int) -> None:
         versions = self._versions.get(subject, {})
@@ -140,153 +174,174 @@ class Subjects:
             return
         if not versions:
             del self._versions[subject]
-        held = self._ids[context_of(subject)][old.id]
-        same = [version.version for version in versions.values() if version.id == old.id]
-        if same:
-            held[subject] = max(same)
-        else:
-            held.pop(subject, None)
-        if not held:
-            del self._ids[context_of(subject)][old.id]
-            if self._digests[context_of(subject)].get(old.digest) == old.id:
-                del self._digests[context_of(subject)][old.digest]
-        for reference in old.references:
-            place = beside(subject, reference.subject), reference.version
-            self._referents[place].discard((subject, number))
-            if not self._referents[place]:
-                del self._referents[place]
+        context = context_of(subject)
+        users = self._users_by_id[context, old.id]
+        users[subject].remove(number)
+        if not users[subject]:
+            del users[subject]
+        if not users:
+            del self._users_by_id[context, old.id]
+            for digest in old.digest, old.content_digest:
+                if self._ids_by_digest.get((context, digest)) == old.id:
+                    del self._ids_by_digest[context, digest]
+        for target in reference_targets(old):
+            self._referrers[target].remove((subject, number))
+            if not self._referrers[target]:
+                del self._referrers[target]
 
-    # -- what it knows -----------------------------------------------------------------------------------------------------
+    # Subjects and versions
 
-    @whole
-    def spellings(self, key: Key) -> set[bytes]:
-        """Of the key, besides our own: what is removed has to go under each."""
-        return {*self._spellings.get(key, ())}
-
-    @whole
-    def names(self, with_deleted: bool = False, prefix: str = ANY_CONTEXT) -> list[str]:
-        """Of subjects that begin so, sorted."""
-        anywhere = prefix.startswith(ANY_CONTEXT)
-        wanted = name_of(prefix.removeprefix(ANY_CONTEXT))
+    def names(self, include_deleted: bool = False, prefix: str = CONTEXT_WILDCARD) -> list[str]:
+        """Return the sorted names of the subjects that start with `prefix`."""
+        with self._lock:
+            names = [*self._versions]
         return sorted(
-            text
-            for text, versions in self._versions.items()
-            if (with_deleted or any(not each.is_deleted for each in versions.values()))
-            and (name := name_of(text)).subject.startswith(wanted.subject)
-            and (anywhere or name.context == wanted.context)
+            [name for name in names if has_prefix(name, prefix) and self._exists(name, include_deleted)]
         )
 
-    @whole
-    def of(self, subject: str, with_deleted: bool = False) -> list[Version]:
-        """Its versions, oldest first."""
-        versions = self._versions.get(subject, {})
-        return [
-            versions[number] for number in sorted(versions) if with_deleted or not versions[number].is_deleted
-        ]
+    @synchronized
+    def _exists(self, subject: str, include_deleted: bool) -> bool:
+        versions = self._versions.get(subject, {}).values()
+        return any(include_deleted or not version.is_deleted for version in versions)
 
-    def at(self, subject: str, number: int, with_deleted: bool = False) -> Version | None:
-        found = self._versions.get(subject, {}).get(number)
-        return None if found is None or (found.is_deleted and not with_deleted) else found
+    def has_subjects(self, scope: str, include_deleted: bool = False) -> bool:
+        """Return whether the subject, or any subject in the context, has a version."""
+        if parse_subject(scope).subject:
+            return self._exists(scope, include_deleted)
+        return any(is_in_scope(name, scope) for name in self.names(include_deleted))
+
+    @synchronized
+    def versions(self, subject: str, include_deleted: bool = False) -> list[Version]:
+        """Return the versions of a subject, oldest first."""
+        versions = self._versions.get(subject, {})
+        ordered = (versions[number] for number in sorted(versions))
+        return [version for version in ordered if include_deleted or not version.is_deleted]
+
+    @synchronized
+    def version(self, subject: str, number: int, include_deleted: bool = False) -> Version | None:
+        version = self._versions.get(subject, {}).get(number)
+        return None if version is None or (version.is_deleted and not include_deleted) else version
 
     def latest(self, subject: str) -> Version | None:
-        return next(reversed(self.of(subject)), None)
+        return next(reversed(self.versions(subject)), None)
 
-    def versions(self, within: str | None = None) -> Iterator[Version]:
-        """All, also deleted ones, of the subject or the context."""
-        for name in self.names(with_deleted=True):
-            if is_within(name, within):
-                yield from self.of(name, with_deleted=True)
+    def versions_in_scope(self, scope: str | None) -> Iterator[Version]:
+        """Yield all versions of a subject or a context, including the soft-deleted ones."""
+        for name in self.names(include_deleted=True):
+            if is_in_scope(name, scope):
+                yield from self.versions(name, include_deleted=True)
 
-    def has(self, scope: str, with_deleted: bool = False) -> bool:
-        """Whether there is a version of this subject, or in this context."""
-        if name_of(scope).subject:
-            return bool(self.of(scope, with_deleted))
-        return any(with_deleted or not version.is_deleted for version in self.versions(scope))
+    @synchronized
+    def by_id(
+        self, schema_id: int, context: str = DEFAULT_CONTEXT, subject: str | None = None
+    ) -> Version | None:
+        """Return the latest version with this ID in `subject`, or in the first subject that used the ID."""
+        users = self._users_by_id.get((context, schema_id), {})
+        name = next(iter(users), None) if subject is None else subject
+        return None if name not in users else self._versions[name][max(users[name])]
 
-    @whole
-    def with_id(self, number: int, context: str = DEFAULT, subject: str | None = None) -> Version | None:
-        """One of the versions that have it; of this subject, if one is named."""
-        held = self._ids[context].get(number, {}) if context in self._ids else {}
-        name = next(iter(held), None) if subject is None else subject
-        return None if name not in held else self._versions[name][held[name]]
+    @synchronized
+    def all_by_id(self, schema_id: int, context: str, include_deleted: bool = False) -> list[Version]:
+        """Return the latest version with this ID in each subject."""
+        users = self._users_by_id.get((context, schema_id), {})
+        versions = [self._versions[name][max(numbers)] for name, numbers in users.items()]
+        return [version for version in versions if include_deleted or not version.is_deleted]
 
-    @whole
-    def all_with_id(self, number: int, context: str, with_deleted: bool = False) -> list[Version]:
-        """The latest of each subject."""
-        held = self._ids[context].get(number, {}) if context in self._ids else {}
-        found = [self._versions[name][version] for name, version in held.items()]
-        return [version for version in found if with_deleted or not version.is_deleted]
+    @synchronized
+    def id_by_digest(self, digest: bytes, context: str) -> int | None:
+        schema_id = self._ids_by_digest.get((context, digest))
+        return schema_id if (context, schema_id) in self._users_by_id else None
 
-    @whole
-    def id_of(self, digest: bytes, context: str) -> int | None:
-        """Of the schema with this content."""
-        number = self._digests[context].get(digest) if context in self._digests else None
-        return number if number in self._ids.get(context, {}) else None
+    @synchronized
+    def referrers(self, subject: str, number: int, include_deleted: bool = False) -> list[Version]:
+        """Return the versions that refer to this one."""
+        keys = sorted(self._referrers.get((subject, number), ()))
+        versions = [self._versions[name][version] for name, version in keys]
+        return [version for version in versions if include_deleted or not version.is_deleted]
 
-    @whole
-    def referents(self, subject: str, number: int, with_deleted: bool = False) -> list[Version]:
-        """The versions that refer to this one."""
-        places = sorted(self._referents.get((subject, number), ()))
-        found = [self._versions[name][version] for name, version in places]
-        return [version for version in found if with_deleted or not version.is_deleted]
+    # Queries of the writer
 
-    def holds(self, change: Change) -> bool:
-        """Whether it is so as this record says."""
+    @synchronized
+    def foreign_keys(self, key: Key) -> set[bytes]:
+        """Return the other serializations of a key in the topic. Compaction needs a tombstone for each."""
+        return {*self._foreign_keys.get(key, ())}
+
+    @synchronized
+    def take_repairs(self) -> list[Change]:
+        """Return, only once, the records that replace those which Confluent's registry cannot read."""
+        keys, self._needs_repair = sorted(self._needs_repair, key=repr), set()
+        versions = [self.version(key.name or "", key.version, True) for key in keys if key.kind == SCHEMA]
+        configs = [
+            settings_change(CONFIG, key.name, self.configs[key.name]) for key in keys if key.kind == CONFIG
+        ]
+        return [version.change() for version in versions if version is not None] + configs
+
+    def reflects(self, change: Change) -> bool:
+        """Return whether the state is as this record would leave it."""
         key, value = change
         match key.kind:
             case "SCHEMA":
-                found = self.at(key.name or "", key.version, with_deleted=True)
-                return (found is None) if value is None else (found is not None and found.change() == change)
+                version = self.version(key.name or "", key.version, include_deleted=True)
+                return value is None if version is None else version.change() == change
             case "CONFIG":
-                return self.configs.get(key.name) == (None if value is None else without_subject(value))
+                return self.configs.get(key.name) == (None if value is None else read_config(value))
             case "MODE":
                 return self.modes.get(key.name) == (None if value is None else value["mode"])
             case "CONTEXT":
                 return (key.name in self.contexts) == (value is not None)
             case "DELETE_SUBJECT" if value is not None:
-                return all(each.version > value["version"] for each in self.of(key.name or ""))
+                return all(each.version > value["version"] for each in self.versions(key.name or ""))
         return True
 
-    # -- settings ----------------------------------------------------------------------------------------------------------
+    # Configs and modes. A scope is a subject, a context, or None for the global scope.
 
-    def config(self, subject: str | None) -> Document | None:
-        """Its own, or that of all subjects."""
-        if subject is None or name_of(subject) == (GLOBAL, ""):
-            return with_level(self.configs.get(subject, {}))
-        own = self.configs.get(subject)
-        return None if own is None else with_level(own)
+    def config(self, scope: str | None) -> Document | None:
+        """Return the scope's own config, or None if it has none. The global scope always has one."""
+        own = self.configs.get(scope, {} if is_global(scope) else None)
+        return None if own is None else self._with_level(own)
 
-    def config_in_force(self, subject: str | None) -> Document:
-        own = None if subject is None else self.configs.get(subject)
+    def effective_config(self, scope: str | None) -> Document:
+        own = None if scope is None else self.configs.get(scope)
         if own is None:
-            return with_level(next(self._above(self.configs, subject), {}))
+            return self._with_level(inherited(self.configs, scope) or {})
         common = {
-            name: value
-            for name, value in self.configs.get(None, {}).items()
-            if name in ("normalize", "compatibilityPolicy", "compatibilityGroup")
-            or name.startswith("validate")
+            name: value for name, value in self.configs.get(None, {}).items() if name in INHERITED_FIELDS
         }
-        return with_level({**common, **own})
+        return self._with_level({**common, **own})
 
-    def mode(self, subject: str | None) -> str | None:
-        usual = USUAL_MODE if subject is None or name_of(subject) == (GLOBAL, "") else None
-        return self.modes.get(subject, usual)
+    def setting(self, subject: str, field: str) -> Any:
+        """Return one field of the effective config, or the registry's default for it."""
+        return self.effective_config(subject).get(field, self._default_config.get(field))
 
-    def mode_in_force(self, subject: str | None) -> str:
-        return self.modes.get(subject) or next(self._above(self.modes, subject), USUAL_MODE)
+    def _with_level(self, config: Document) -> Document:
+        level = config.get("compatibilityLevel", self._default_config["compatibilityLevel"])
+        return {**config, "compatibilityLevel": level}
 
-    @staticmethod
-    def _above(settings: Mapping[str | None, Setting], subject: str | None) -> Iterator[Setting]:
-        """Of the context, then of all contexts."""
-        context = DEFAULT if subject is None else context_of(subject)
-        for name in (None if context == DEFAULT else prefix_of(context)), prefix_of(GLOBAL):
-            if name in settings:
-                yield settings[name]
+    def mode(self, scope: str | None) -> str | None:
+        """Return the scope's own mode, or None if it has none. The global scope always has one."""
+        return self.modes.get(scope, DEFAULT_MODE if is_global(scope) else None)
 
-
-def with_level(config: Document) -> Document:
-    return {**config, "compatibilityLevel": config.get("compatibilityLevel") or USUAL_LEVEL}
+    def effective_mode(self, scope: str | None) -> str:
+        return self.modes.get(scope) or inherited(self.modes, scope) or DEFAULT_MODE
 
 
-def without_subject(config: Document) -> Document:
-    return {name: value for name, value in config.items() if name != "subject"}
+def is_global(scope: str | None) -> bool:
+    return scope is None or parse_subject(scope) == (GLOBAL_CONTEXT, "")
+
+
+def inherited(settings: Mapping[str | None, T], scope: str | None) -> T | None:
+    """Return the config or mode of the scope's context, or else that of the global context."""
+    context = DEFAULT_CONTEXT if scope is None else context_of(scope)
+    fallback = settings.get(context_prefix(GLOBAL_CONTEXT))
+    return settings.get(context_prefix(context) or None, fallback)
+
+
+def has_prefix(name: str, prefix: str) -> bool:
+    """Return whether a subject matches a `subjectPrefix`, which applies within one context unless it has the wildcard."""
+    actual, wanted = parse_subject(name), parse_subject(prefix.removeprefix(CONTEXT_WILDCARD))
+    in_context = prefix.startswith(CONTEXT_WILDCARD) or actual.context == wanted.context
+    return in_context and actual.subject.startswith(wanted.subject)
+
+
+def reference_targets(version: Version) -> set[SubjectVersion]:
+    return {(qualify_with_parent(version.subject, each.subject), each.version) for each in version.references}

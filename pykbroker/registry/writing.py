@@ -1,25 +1,26 @@
-"""Writes the topic `_schemas`, so that no id is ever given twice and nothing that was answered is lost.
+"""Write to the schemas topic, so that no ID is assigned twice and no acknowledged write is lost.
 
-Several registries may believe that they are the one that writes: a former one was paused, and goes on in the middle of a
-request. So a writer has a *term*, and the leader of the partition itself refuses who writes in an older one:
+Several registries can believe that they are the leader: a former leader may have been paused, and resume in the middle of a
+request. So each writer has a *term*, and the partition's leader fences writers of older terms:
 
-1. All writers are one idempotent producer to it, with an id of our own (following.py), and its epoch is the number of the
-   term. A log takes no batch of a producer whose epoch is below the highest that it has seen.
-2. A term begins with a NOOP in the next epoch. Behind this record nobody from an older term can write. The writer reads up
-   to it, and only then looks for free ids: whatever was written before, he knows.
-3. Two may begin with the same epoch. The log takes the second for a repetition of the first, and tells him where that one
-   stands. There he reads another's name than his own, and tries the next epoch.
-4. A request is answered when its records were read back. If somebody else has written in between, a registry of another
-   make, it is looked whether they count; if not, the request is decided anew.
-5. Where it is not known whether a write arrived, the term is over. In the next one, what is there after its NOOP decides: a
-   schema that is there is found with its id, and a deletion that is done is answered as done.
+1. All writers appear as one idempotent producer with a reserved producer ID (see following.py). The producer epoch is the
+   number of the term. A log rejects a batch whose epoch is lower than the highest that it has seen from that producer.
+2. A term begins with a NOOP record in the next epoch. After that record, no older term can write. The writer reads up to
+   it before it assigns any ID, so it knows everything that was written earlier.
+3. Two writers can begin with the same epoch. The log treats the second NOOP as a duplicate of the first and returns the
+   first one's offset. The second writer reads another name than its own there, and tries the next epoch.
+4. A request is acknowledged when its records have been read back. If another implementation wrote in between, the writer
+   checks whether its records took effect, and otherwise decides the request again.
+5. If it is unknown whether a write arrived, the term ends. In the next term, the state after its NOOP decides: a schema
+   that is there is returned with its ID, and a deletion that is done is acknowledged.
 
-What a log knows of producers ends a day after their last write (producer.id.expiration.ms). So a term has one connection,
-and ends with it: brokers close one that is silent for ten minutes (connections.max.idle.ms), and who was paused for longer
-finds it closed. Epochs end at 32767. The last one is no term; it only closes the producer's id, and the next id begins at 0.
+A log forgets a producer a day after its last write (producer.id.expiration.ms). So a term has one connection and ends
+with it: brokers close a connection after ten idle minutes (connections.max.idle.ms), and a writer that was paused for
+longer finds it closed. The highest epoch is 32767. It is not a term; it only closes the producer ID, and the next ID
+starts at epoch 0.
 
-A writer of another make who was paused cannot be refused so. Against him stands what all registries do: an id that has a
-schema keeps it (subjects.py).
+A paused writer of another implementation cannot be fenced in this way. The protection against it is the one that all
+registries have: an ID keeps its first schema (see subjects.py).
 """
 
 from __future__ import annotations
@@ -36,14 +37,14 @@ from pykbroker.client.topic_lookup import topics_named
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.program_log import get_logger
-from pykbroker.registry.deciding.commands import Command, Decision
-from pykbroker.registry.deciding.decide import decide
-from pykbroker.registry.deciding.done_before import remembering
+from pykbroker.registry.decisions.commands import Command, Decision
+from pykbroker.registry.decisions.decide import decide
+from pykbroker.registry.decisions.request_cache import CacheMiss, request_cache, under_write_lock
 from pykbroker.registry.election import Election
 from pykbroker.registry.following import WRITER, Follower, Term
-from pykbroker.registry.refusals import Refused, store_failed, too_large, too_slow
-from pykbroker.registry.stored import NOOP, TOPIC, Change, Key, written, written_key
-from pykbroker.registry.subjects import HIGHEST
+from pykbroker.registry.refusals import RegistryError, operation_timeout, schema_too_large, store_failed
+from pykbroker.registry.stored import NOOP, Change, Key, written, written_key
+from pykbroker.registry.subjects import HIGHEST_IDS
 from wire.errors import ErrorCode, FrameError
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from wire.records.record import Record, build_batch
@@ -52,201 +53,217 @@ logger = get_logger(__name__)
 
 LAST_EPOCH = 32767
 PATIENCE_MS = 15_000
-STORING_MS = 10_000
-PAUSE_S = 0.05
-ELECTION_S = 10.0
-MOST_BATCH_BYTES = 500_000
-"""Of changes that need not be one batch; a single one may be larger."""
-TOO_LARGE = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
-TAKEN = (
+"""How long a write request waits for the write lock, and how long it then retries."""
+PRODUCE_TIMEOUT_MS = 10_000
+RETRY_BACKOFF_S = 0.05
+ELECTION_TIMEOUT_S = 10.0
+ATTEMPTS_OUTSIDE_LOCK = 3
+MAX_BATCH_BYTES = 500_000
+"""The records of one request are split into batches of this size. A single record can be larger."""
+TOO_LARGE_ERRORS = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+FENCED_ERRORS = (
     ErrorCode.INVALID_PRODUCER_EPOCH,
     ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
     ErrorCode.DUPLICATE_SEQUENCE_NUMBER,
 )
-"""Somebody has begun this term, or a later one."""
-ALL_REPLICAS = -1
-VERSIONS = (3, 12)  # which know topics by their names
+"""Another writer has begun this term or a later one."""
+ACKS_ALL = -1
+PRODUCE_VERSIONS = (3, 12)  # The versions that identify a topic by its name.
 
 
-class NotTheWriter(Exception):
-    """Another registry writes now, or none that is known. Nothing was changed, as far as this one knows."""
+class NotLeader(Exception):
+    """This registry is not the leader. As far as it knows, the request has changed nothing."""
 
 
-class TermIsOver(Exception):
-    """refusal: what the broker said; None: it is not known whether it has written."""
+class TermEnded(Exception):
+    """A write failed. `error` is the broker's error, or None if it is unknown whether the write succeeded."""
 
-    def __init__(self, refusal: ErrorCode | None) -> None:
-        super().__init__(refusal)
-        self.refusal = refusal
+    def __init__(self, error: ErrorCode | None) -> None:
+        super().__init__(error)
+        self.error = error
 
 
-class Place(NamedTuple):
-    """Where a term writes: one connection to the leader. version: of ProduceRequest."""
+class LeaderConnection(NamedTuple):
+    """A term's connection to the partition's leader."""
 
     connection: BrokerConnection
-    version: int
+    produce_version: int
 
 
 class Writer:
-    """reach: connects to the cluster."""
+    """Execute write commands one at a time (Confluent's KafkaStore)."""
 
-    def __init__(self, follower: Follower, election: Election, reach: Callable[[], Cluster]) -> None:
+    def __init__(self, follower: Follower, election: Election, connect: Callable[[], Cluster]) -> None:
         self._follower = follower
         self._election = election
-        self._reach = reach
+        self._connect = connect
         self._clock = SystemClock()
-        self._turn = Lock()
-        self._place: Place | None = None
+        self._lock = Lock()
+        self._leader: LeaderConnection | None = None
         self._term = follower.term
         self._sequence = 0
 
-    def change(self, command: Command) -> Any:
-        """The answer, when what it says counts. Raises: Refused, NotTheWriter."""
-        with remembering():
-            with suppress(Refused):  # which may be over when its turn comes
-                decide(self._follower.subjects, command)
-            if not self._turn.acquire(timeout=PATIENCE_MS / 1000):
-                raise too_slow("others are waiting, too")
-            try:
-                return self._change(command)
-            finally:
-                self._turn.release()
+    def execute(self, command: Command) -> Any:
+        """Return the command's result once its records have taken effect. Raise RegistryError or NotLeader."""
+        with request_cache():
+            for _ in range(ATTEMPTS_OUTSIDE_LOCK - 1):
+                with suppress(CacheMiss):
+                    return self._attempt(command, is_last=False)
+            return self._attempt(command, is_last=True)
 
-    def _change(self, command: Command) -> Any:
-        until_ms = self._clock.monotonic_ms() + PATIENCE_MS
-        last: Decision | None = None
-        why = "no broker answers"
-        while self._clock.monotonic_ms() < until_ms:
-            self._election.wait(ELECTION_S)
+    def _attempt(self, command: Command, is_last: bool) -> Any:
+        try:
+            decide(self._follower.subjects, command)  # Fills the request cache.
+        except RegistryError as error:  # The command may be valid by the time this writer has the lock.
+            if error.status == 429:
+                raise
+        if not self._lock.acquire(timeout=PATIENCE_MS / 1000):
+            raise operation_timeout("too many writes are waiting")
+        try:
+            with under_write_lock(is_last):
+                return self._execute_locked(command)
+        finally:
+            self._lock.release()
+
+    def _execute_locked(self, command: Command) -> Any:
+        deadline_ms = self._clock.monotonic_ms() + PATIENCE_MS
+        decision: Decision | None = None
+        reason = "no broker responds"
+        while self._clock.monotonic_ms() < deadline_ms:
+            self._election.wait(ELECTION_TIMEOUT_S)
             if not self._election.is_mine:
-                raise NotTheWriter
+                raise NotLeader
             try:
-                self._begin_if_over()
-                if last is not None and self._counts(last.changes):
-                    return last.answer  # what was not answered has arrived
-                before = self._follower.position
-                last = decide(self._follower.subjects, command)
-                if not last.changes or self._write(last.changes) == before or self._counts(last.changes):
-                    return last.answer
-            except TermIsOver as over:
-                self._end()
-                if over.refusal in TOO_LARGE:
-                    raise too_large() from None
-                if over.refusal == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                    raise store_failed(str(refusal(over.refusal, None, f"the topic {TOPIC}"))) from None
-                if over.refusal in TAKEN:
+                self._ensure_term()
+                if decision is not None and self._took_effect(decision.changes):
+                    return decision.result  # The unacknowledged write did arrive.
+                position = self._follower.position
+                decision = decide(self._follower.subjects, command)
+                changes = decision.changes
+                if not changes or self._write(changes) == position or self._took_effect(changes):
+                    return decision.result
+            except TermEnded as ended:
+                self._end_term()
+                if ended.error in TOO_LARGE_ERRORS:
+                    raise schema_too_large() from None
+                if ended.error == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                    raise store_failed(
+                        str(refusal(ended.error, None, f"the topic {self._follower.topic}"))
+                    ) from None
+                if ended.error in FENCED_ERRORS:
                     self._election.doubt()
                 else:
-                    self._follower.rest(PAUSE_S)
-                why = "no answer of the leader" if over.refusal is None else over.refusal.meaning
+                    self._follower.rest(RETRY_BACKOFF_S)
+                reason = (
+                    "the partition's leader did not respond" if ended.error is None else ended.error.meaning
+                )
             except StartError as error:
-                self._end()
-                why = str(error)
-                self._follower.rest(PAUSE_S)
-        raise too_slow(why) if last is not None else store_failed(why)
+                self._end_term()
+                reason = str(error)
+                self._follower.rest(RETRY_BACKOFF_S)
+        raise operation_timeout(reason) if decision is not None else store_failed(reason)
 
-    def _counts(self, changes: Sequence[Change]) -> bool:
-        return all(self._follower.subjects.holds(change) for change in changes)
+    def _took_effect(self, changes: Sequence[Change]) -> bool:
+        return all(self._follower.subjects.reflects(change) for change in changes)
 
     def _write(self, changes: Sequence[Change]) -> int:
-        """The offset of the first. Returns when all were read. Raises: TermIsOver, Refused."""
-        records = [*self._records(changes)]
-        first = -1
-        for batch in in_batches(records):
-            offset = self._send(batch)
-            first = offset if first < 0 else first
-            if not self._follower.wait_behind(offset + len(batch) - 1, PATIENCE_MS / 1000):
-                raise TermIsOver(None)
-        return first
+        """Write records and wait until they have been read back. Return the first offset, or raise TermEnded."""
+        offsets = []
+        for batch in split_into_batches([*self._to_records(changes)]):
+            offsets.append(self._produce(batch))
+            if not self._follower.wait_behind(offsets[-1] + len(batch) - 1, PATIENCE_MS / 1000):
+                raise TermEnded(None)
+        return offsets[0]
 
-    def _records(self, changes: Sequence[Change]) -> Iterator[Record]:
+    def _to_records(self, changes: Sequence[Change]) -> Iterator[Record]:
         now_ms = self._clock.now_ms()
         for key, value in changes:
-            data = None if value is None else written(value)
-            yield Record(0, now_ms, written_key(key), data)
+            yield Record(0, now_ms, written_key(key), None if value is None else written(value))
             if value is None:
-                for spelling in self._follower.subjects.spellings(key):
-                    yield Record(0, now_ms, spelling, None)
+                for foreign_key in self._follower.subjects.foreign_keys(key):
+                    yield Record(0, now_ms, foreign_key, None)
 
-    # -- terms -------------------------------------------------------------------------------------------------------------
-
-    def _begin_if_over(self) -> None:
-        """Raises: TermIsOver, StartError."""
-        if self._place is not None and not self._place.connection.is_stale:
+    def _ensure_term(self) -> None:
+        """Begin a new term unless the current one's connection is still open. Raise TermEnded or StartError."""
+        if self._leader is not None and not self._leader.connection.is_stale:
             return
-        self._end()
+        self._end_term()
         if not self._follower.wait_ready(PATIENCE_MS / 1000):
-            raise Failed(self._follower.failure or "the topic was not read in time")
-        with self._reach() as cluster:
-            self._place = place_of(cluster)
+            raise Failed(self._follower.failure or "timed out while loading the topic")
+        with self._connect() as cluster:
+            self._leader = connect_to_leader(cluster, self._follower.topic)
         name = self._clock.random_bytes(8).hex()
         latest = max(self._follower.term, self._term)
         if latest.epoch >= LAST_EPOCH - 1:
             if latest.epoch < LAST_EPOCH:
-                self._open(latest._replace(epoch=LAST_EPOCH, writer=name))
-            self._open(Term(latest.producer_id + 1, 0, name))
+                self._begin_term(latest._replace(epoch=LAST_EPOCH, writer=name))
+            self._begin_term(Term(latest.producer_id + 1, 0, name))
         else:
-            self._open(latest._replace(epoch=latest.epoch + 1, writer=name))
+            self._begin_term(latest._replace(epoch=latest.epoch + 1, writer=name))
         if self._follower.term != self._term:
-            raise TermIsOver(ErrorCode.INVALID_PRODUCER_EPOCH)
+            raise TermEnded(ErrorCode.INVALID_PRODUCER_EPOCH)
+        if repairs := self._follower.subjects.take_repairs():
+            logger.info("Rewriting %d records of the schemas topic whose rules have no kind", len(repairs))
+            self._write(repairs)
 
-    def _open(self, term: Term) -> None:
-        """Behind the record that this writes, nobody from an older term can write. It was read when this returns."""
+    def _begin_term(self, term: Term) -> None:
+        """Write the NOOP record that fences older terms, and wait until it has been read back."""
         self._term, self._sequence = term, 0
-        value = {WRITER: term.writer, HIGHEST: self._follower.subjects.highest}
+        value = {WRITER: term.writer, HIGHEST_IDS: dict(self._follower.subjects.highest_ids)}
         self._write([Change(Key(NOOP), value)])
 
-    def _end(self) -> None:
-        if self._place is not None:
-            self._place.connection.close()
-            self._place = None
+    def _end_term(self) -> None:
+        if self._leader is not None:
+            self._leader.connection.close()
+            self._leader = None
 
     def close(self) -> None:
-        with self._turn:
-            self._end()
+        with self._lock:
+            self._end_term()
 
-    def _send(self, records: Sequence[Record]) -> int:
-        """The offset of the first. Raises: TermIsOver."""
-        assert self._place is not None, "a term has begun"
-        connection, version = self._place
+    def _produce(self, records: Sequence[Record]) -> int:
+        """Send one batch. Return its base offset, or raise TermEnded."""
+        assert self._leader is not None, "a term has begun"
+        connection, version = self._leader
         producer_id, epoch, _ = self._term
         batch = build_batch(
             records, producer_id=producer_id, producer_epoch=epoch, base_sequence=self._sequence
         )
-        data = [PartitionProduceData(index=0, records=batch)]
-        topics = [TopicProduceData(name=TOPIC, partition_data=data)]
-        request = ProduceRequest(acks=ALL_REPLICAS, timeout_ms=STORING_MS, topic_data=topics)
+        partitions = [PartitionProduceData(index=0, records=batch)]
+        topics = [TopicProduceData(name=self._follower.topic, partition_data=partitions)]
+        request = ProduceRequest(acks=ACKS_ALL, timeout_ms=PRODUCE_TIMEOUT_MS, topic_data=topics)
         try:
-            (row,) = connection.ask(version, request).responses[0].partition_responses
+            (response,) = connection.ask(version, request).responses[0].partition_responses
         except (OSError, FrameError, ValueError) as error:
-            logger.info("a write of the schema registry was not answered: %s", error)
-            raise TermIsOver(None) from None
-        if row.error_code:
-            raise TermIsOver(error_of(row.error_code))
+            logger.info("The schema registry got no response to a Produce request: %s", error)
+            raise TermEnded(None) from None
+        if response.error_code:
+            raise TermEnded(error_of(response.error_code))
         self._sequence += len(records)
-        return row.base_offset
+        return response.base_offset
 
 
-def place_of(cluster: Cluster) -> Place:
-    """Raises: Failed."""
-    (topic,) = topics_named(cluster, [TOPIC])
+def connect_to_leader(cluster: Cluster, topic_name: str) -> LeaderConnection:
+    """Connect to the leader of the topic's partition 0, or raise Failed."""
+    (topic,) = topics_named(cluster, [topic_name])
     leader = topic.partitions[0].leader_id
-    version = cluster.version_of(ProduceRequest, VERSIONS)
-    if leader < 0 or version is None:
-        raise Failed(f"the topic {TOPIC} has no leader now" if leader < 0 else "the broker takes no records")
+    if leader < 0:
+        raise Failed(f"the topic {topic_name} has no leader")
+    version = cluster.version_of(ProduceRequest, PRODUCE_VERSIONS)
+    if version is None:
+        raise Failed("the broker supports none of the Produce versions 3 to 12")
     try:
-        return Place(cluster.connect(cluster.address(leader)), version)
+        return LeaderConnection(cluster.connect(cluster.address(leader)), version)
     except (OSError, FrameError) as error:
-        raise Failed(f"the leader of {TOPIC} cannot be reached: {error}") from error
+        raise Failed(f"cannot connect to the leader of {topic_name}: {error}") from error
 
 
-def in_batches(records: Sequence[Record]) -> Iterator[list[Record]]:
-    """One, if they fit into it."""
+def split_into_batches(records: Sequence[Record]) -> Iterator[list[Record]]:
     batch: list[Record] = []
     size = 0
     for record in records:
         length = len(record.key or b"") + len(record.value or b"")
-        if batch and size + length > MOST_BATCH_BYTES:
+        if batch and size + length > MAX_BATCH_BYTES:
             yield batch
             batch, size = [], 0
         batch.append(record)

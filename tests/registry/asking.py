@@ -1,4 +1,4 @@
-"""Asks a registry as its clients do."""
+"""Send REST requests to a registry."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ JSON = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
 
 
 def ask(url: str, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
-    """Status and answer. url: of the registry. Raises: OSError."""
+    """Return the status and the parsed body of the response."""
     connection = HTTPConnection(urlsplit(url).netloc, timeout=PATIENCE_S)
     try:
         connection.request(method, path, None if body is None else json.dumps(body), JSON | headers)
-        answer = connection.getresponse()
-        return answer.status, json.loads(answer.read() or b"null")
+        response = connection.getresponse()
+        return response.status, json.loads(response.read() or b"null")
     finally:
         connection.close()
 
 
 def register(url: str, subject: str, text: str) -> int:
-    """The id. Raises: OSError."""
-    status, answer = ask(url, "POST", f"/subjects/{subject}/versions", {"schema": text})
-    assert status == 200, answer
-    number: int = answer["id"]
-    return number
+    """Register an Avro schema and return its ID."""
+    status, response = ask(url, "POST", f"/subjects/{subject}/versions", {"schema": text})
+    assert status == 200, response
+    schema_id: int = response["id"]
+    return schema_id

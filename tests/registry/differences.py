@@ -1,9 +1,9 @@
-"""The same random requests to two registries, and each answer that differs:
+"""Send the same random requests to two registries, and print the responses that differ:
 
     python -m tests.registry.differences URL URL [--seed 7] [--count 2000]
 
-Both have to be empty. Fields that only one of them has do not count, nor do ids and the words of an error. Each fifty
-requests have subjects of their own, so that one difference does not lead to all that follow.
+Both registries must be empty. IDs, error messages and fields that only one of them returns are ignored. Every fifty
+requests use new subjects, so that one difference does not cause all later ones.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from tests.registry.asking import ask
 from tests.registry.history import record
 
 SUBJECTS = ("a", "b")
-ROUND = 50  # requests
+REQUESTS_PER_ROUND = 50
 SCHEMAS = (
     '"int"',
     '"string"',
@@ -37,6 +37,19 @@ SCHEMAS = (
     '{"type":"record","name":"Order"}',
     '{"type":"nothing"}',
     "{",
+)
+EXTRA_FIELDS: tuple[dict[str, Any], ...] = (
+    *[{}] * 8,
+    {"version": -1},
+    {"version": "2"},
+    {"metadata": {}},
+    {
+        "metadata": {
+            "properties": {"major": 1, "final": True},
+            "tags": {"x": ["b", "a", "b"]},
+            "sensitive": [],
+        }
+    },
 )
 LEVELS = (
     "NONE",
@@ -55,16 +68,16 @@ class Request(NamedTuple):
     body: Any = None
 
 
-def requests(dice: Random) -> Iterator[Request]:
+def requests(rng: Random) -> Iterator[Request]:
     for number in count():
         subject, version = (
-            f"{dice.choice(SUBJECTS)}{number // ROUND}",
-            dice.choice(["1", "2", "3", "latest", "0"]),
+            f"{rng.choice(SUBJECTS)}{number // REQUESTS_PER_ROUND}",
+            rng.choice(["1", "2", "3", "latest", "0"]),
         )
-        schema = {"schema": dice.choice(SCHEMAS)}
-        deleted = dice.choice(["", "?deleted=true"])
-        permanent = dice.choice(["", "", "?permanent=true"])
-        yield dice.choices(
+        schema = {"schema": rng.choice(SCHEMAS), **rng.choice(EXTRA_FIELDS)}
+        deleted = rng.choice(["", "?deleted=true"])
+        permanent = rng.choice(["", "", "?permanent=true"])
+        yield rng.choices(
             [
                 Request("POST", f"/subjects/{subject}/versions", schema),
                 Request("POST", f"/subjects/{subject}", schema),
@@ -73,8 +86,8 @@ def requests(dice: Random) -> Iterator[Request]:
                 Request("GET", f"/subjects/{subject}/versions/{version}{deleted}"),
                 Request("DELETE", f"/subjects/{subject}/versions/{version}{permanent}"),
                 Request("DELETE", f"/subjects/{subject}{permanent}"),
-                Request("PUT", f"/config/{subject}", {"compatibility": dice.choice(LEVELS)}),
-                Request("PUT", "/config", {"compatibility": dice.choice(LEVELS)}),
+                Request("PUT", f"/config/{subject}", {"compatibility": rng.choice(LEVELS)}),
+                Request("PUT", "/config", {"compatibility": rng.choice(LEVELS)}),
                 Request("GET", f"/config/{subject}"),
                 Request("GET", "/config"),
                 Request("DELETE", f"/config/{subject}"),
@@ -84,24 +97,25 @@ def requests(dice: Random) -> Iterator[Request]:
         )[0]
 
 
-def answered(url: str, request: Request) -> tuple[int, Any]:
+def send(url: str, request: Request) -> tuple[int, Any]:
     try:
         return ask(url, *request)
     except json.JSONDecodeError:
-        return 0, "no JSON"
+        return 0, "not JSON"
 
 
-def comparable(answer: Any) -> Any:
-    """Schemas as what they say, and of an error its code alone."""
-    if isinstance(answer, dict):
-        if "error_code" in answer:
-            return {"error_code": answer["error_code"]}
+def comparable(response: Any) -> Any:
+    """Parse the schemas in a response, and reduce an error to its code."""
+    if isinstance(response, dict):
+        if "error_code" in response:
+            return {"error_code": response["error_code"]}
         return {
-            name: json.loads(each) if name == "schema" else comparable(each) for name, each in answer.items()
+            name: json.loads(each) if name == "schema" else comparable(each)
+            for name, each in response.items()
         }
-    if isinstance(answer, list):
-        return sorted(map(comparable, answer), key=str)
-    return answer
+    if isinstance(response, list):
+        return sorted(map(comparable, response), key=str)
+    return response
 
 
 def differs(first: Any, second: Any) -> bool:
@@ -119,22 +133,22 @@ def main() -> None:
     parser.add_argument("urls", nargs=2)
     parser.add_argument("--seed", type=int, default=7)
     parser.add_argument("--count", type=int, default=2000)
-    given = parser.parse_args()
+    options = parser.parse_args()
     kinds: Counter[str] = Counter()
-    for number, request in zip(range(given.count), requests(Random(given.seed)), strict=False):
-        first, second = (answered(url, request) for url in given.urls)
-        answers = comparable(first[1]), comparable(second[1])
-        if first[0] != second[0] or differs(*answers):
+    for number, request in zip(range(options.count), requests(Random(options.seed)), strict=False):
+        first, second = (send(url, request) for url in options.urls)
+        responses = comparable(first[1]), comparable(second[1])
+        if first[0] != second[0] or differs(*responses):
             path = "/".join(
                 "*" if part[:1] in SUBJECTS and part[1:].isdigit() else part
                 for part in request.path.split("/")
             )
-            said = [json.dumps(answer, sort_keys=True)[:120] for answer in answers]
-            kind = f"{request.method} {path}: {first[0]} {said[0]} | {second[0]} {said[1]}"
+            texts = [json.dumps(response, sort_keys=True)[:120] for response in responses]
+            kind = f"{request.method} {path}: {first[0]} {texts[0]} | {second[0]} {texts[1]}"
             kinds[kind] += 1
             if kinds[kind] == 1:
-                print(f"{number} {request}\n    {first[0]} {said[0]}\n    {second[0]} {said[1]}")
-    print(f"{given.count} requests, {kinds.total()} answers differ in {len(kinds)} ways")
+                print(f"{number} {request}\n    {first[0]} {texts[0]}\n    {second[0]} {texts[1]}")
+    print(f"{options.count} requests, {kinds.total()} responses differ in {len(kinds)} ways")
 
 
 if __name__ == "__main__":

@@ -1,28 +1,28 @@
-"""A registry without a topic: what is decided is written as bytes, and read back from them."""
+"""A registry without a topic: each decision is serialized to a list of records and applied from those bytes."""
 
 from __future__ import annotations
 
 import json
 from typing import Any
 
-from pykbroker.registry.deciding.commands import Command, Offered, Register
-from pykbroker.registry.deciding.decide import decide
+from pykbroker.registry.decisions.commands import Command, Register, SchemaRequest
+from pykbroker.registry.decisions.decide import decide
 from pykbroker.registry.stored import Version, read_key, read_value, written, written_key
 from pykbroker.registry.subjects import Subjects
 
 Log = dict[int, tuple[bytes, bytes | None]]
-"""Offset -> key and value."""
+"""Keys and values by offset."""
 
 
 def record(name: str = "Order", **fields: Any) -> str:
-    """An Avro schema. fields: name -> type, or (type, default)."""
-    listed = [
+    """Return an Avro record schema. Each keyword is a field with its type, or with a (type, default) pair."""
+    declarations = [
         {"name": field, "type": kind[0], "default": kind[1]}
         if isinstance(kind, tuple)
         else {"name": field, "type": kind}
         for field, kind in fields.items()
     ]
-    return json.dumps({"type": "record", "name": name, "fields": listed}, separators=(",", ":"))
+    return json.dumps({"type": "record", "name": name, "fields": declarations}, separators=(",", ":"))
 
 
 class History:
@@ -30,19 +30,17 @@ class History:
         self.log: Log = {}
         self.subjects = Subjects()
 
-    def do(self, command: Command) -> Any:
-        """Raises: Refused."""
+    def execute(self, command: Command) -> Any:
         decision = decide(self.subjects, command)
         for key, value in decision.changes:
             written_value = None if value is None else written(value)
             self.log[len(self.log)] = written_key(key), written_value
             self.subjects.apply(*read(written_key(key), written_value))
-        assert all(self.subjects.holds(change) for change in decision.changes)
-        return decision.answer
+        assert all(self.subjects.reflects(change) for change in decision.changes)
+        return decision.result
 
-    def register(self, subject: str, text: str, **more: Any) -> Version:
-        """more: fields of Offered. Raises: Refused."""
-        version: Version = self.do(Register(subject, Offered(text, **more)))
+    def register(self, subject: str, text: str, **fields: Any) -> Version:
+        version: Version = self.execute(Register(subject, SchemaRequest(text, **fields)))
         return version
 
 
@@ -58,7 +56,7 @@ def replayed(log: Log) -> Subjects:
 
 
 def compacted(log: Log, with_tombstones: bool) -> Log:
-    """The last record of each key, and those that remove one only while they are young."""
+    """Keep the last record of each key. Compaction keeps tombstones only for a while."""
     latest = {key: offset for offset, (key, _) in log.items()}
     return {
         offset: log[offset]
@@ -68,14 +66,14 @@ def compacted(log: Log, with_tombstones: bool) -> Log:
 
 
 def contents(subjects: Subjects) -> Any:
-    """All that a client can see."""
-    versions = [version for name in subjects.names(True) for version in subjects.of(name, True)]
+    """Return everything that a client can observe."""
+    versions = [version for name in subjects.names(True) for version in subjects.versions(name, True)]
     settings = subjects.configs, subjects.modes, subjects.contexts
     ids = {
-        (version.subject, version.id): subjects.with_id(version.id, subject=version.subject)
+        (version.subject, version.id): subjects.by_id(version.id, subject=version.subject)
         for version in versions
     }
-    referents = {
-        version.key: subjects.referents(version.subject, version.version, True) for version in versions
+    referrers = {
+        version.key: subjects.referrers(version.subject, version.version, True) for version in versions
     }
-    return versions, settings, subjects.highest, ids, referents
+    return versions, settings, subjects.highest_ids, ids, referrers

@@ -1,10 +1,11 @@
-"""Subjects are read while the thread that follows the topic changes them."""
+"""The state in memory, under concurrent reads and with malformed records."""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
 from threading import Event, Thread
+from typing import Any
 
 import pytest
 
@@ -16,36 +17,51 @@ NAMES = [f"s{number}" for number in range(50)]
 
 
 @pytest.fixture
-def hurried() -> Iterator[None]:
-    """Threads take turns as often as they can."""
+def frequent_thread_switches() -> Iterator[None]:
+    """Switch threads as often as possible."""
     before = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
     yield
     sys.setswitchinterval(before)
 
 
-@pytest.mark.usefixtures("hurried")
-def test_who_reads_sees_no_change_half_done() -> None:
+@pytest.mark.usefixtures("frequent_thread_switches")
+def test_reader_sees_no_half_applied_record() -> None:
     subjects = Subjects()
-    is_over = Event()
+    stop = Event()
 
     def change() -> None:
-        while not is_over.is_set():
+        while not stop.is_set():
             for number, name in enumerate(NAMES):
                 subjects.apply(*Version(name, 1, number + 1, f'"{number}"').change())
             for name in NAMES:
                 subjects.apply(Key("SCHEMA", name, 1), None)
 
-    changing = Thread(target=change)
-    changing.start()
+    writer = Thread(target=change)
+    writer.start()
     try:
         for _ in range(ROUNDS):
             for name in subjects.names():
-                assert len(subjects.of(name)) <= 1
+                assert len(subjects.versions(name)) <= 1
             for number in range(1, len(NAMES) + 1):
-                found = subjects.with_id(number)
+                found = subjects.by_id(number)
                 assert found is None or found.id == number
-                assert len(subjects.all_with_id(number, ".")) <= 1
+                assert len(subjects.all_by_id(number, ".")) <= 1
     finally:
-        is_over.set()
-        changing.join()
+        stop.set()
+        writer.join()
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"id": float("inf")},
+        {"schema": None},
+        {"references": [{"name": "a", "subject": "a", "version": 2**40}]},
+    ],
+)
+def test_malformed_record_is_skipped(fields: Any) -> None:
+    subjects = Subjects()
+    key, value = Version("orders", 1, 1, '"int"').change()
+    subjects.apply(key, {**(value or {}), **fields})
+    assert subjects.names(include_deleted=True) == []

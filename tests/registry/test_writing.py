@@ -1,4 +1,4 @@
-"""Two registries that both believe to be the one that writes, at the moments when that could give an id twice."""
+"""Fencing: two registries both believe that they are the leader, at the moments when an ID could be assigned twice."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records.record import Record, build_batch
 
 
-class Two:
-    """first, second: on one cluster, and each alone as it thinks. Both have read the topic."""
+class TwoLeaders:
+    """TwoLeaders registries on one cluster, without a leader election. Both have loaded the topic."""
 
     def __init__(self, broker: Broker, stack: ExitStack) -> None:
         self.broker = broker
@@ -40,13 +40,13 @@ class Two:
 
 
 @pytest.fixture
-def two(kafka_broker: Broker) -> Iterator[Two]:
+def two(kafka_broker: Broker) -> Iterator[TwoLeaders]:
     with ExitStack() as stack:
-        yield Two(kafka_broker, stack)
+        yield TwoLeaders(kafka_broker, stack)
 
 
-def test_a_writer_that_was_paused_is_refused_by_the_log(two: Two) -> None:
-    """It has chosen the id 2, and its record is on its way, when the other one gives that id."""
+def test_paused_writer_is_fenced(two: TwoLeaders) -> None:
+    """The first registry's record with ID 2 is in flight when the second registry assigns that ID."""
     assert register(two.first.url, "a", record("A")) == 1
     with ThreadPoolExecutor() as threads:
         with two.broker.faults.on(api="Produce", client_id="first").hold():
@@ -54,16 +54,16 @@ def test_a_writer_that_was_paused_is_refused_by_the_log(two: Two) -> None:
             two.broker.requests.wait("Produce", client_id="first", count=3)
             assert register(two.second.url, "b", record("B")) == 2
         assert late.result() == 3
-    refused = [request for request in two.broker.requests.of("Produce", client_id="first") if request.errors]
-    assert [request.errors for request in refused] == [("INVALID_PRODUCER_EPOCH",)]
+    rejected = [request for request in two.broker.requests.of("Produce", client_id="first") if request.errors]
+    assert [request.errors for request in rejected] == [("INVALID_PRODUCER_EPOCH",)]
 
 
-def test_two_terms_of_one_number(kafka_broker: Broker) -> None:
-    """The second one does not see that the first has begun, and begins the same term."""
+def test_second_writer_of_an_epoch_moves_to_the_next(kafka_broker: Broker) -> None:
+    """The second registry has not read the first one's NOOP, and begins the same term."""
     with ExitStack() as stack, ThreadPoolExecutor() as threads:
         with kafka_broker.faults.on(api="Fetch", client_id="second").hold():
-            two = Two(kafka_broker, stack)
-            kafka_broker.requests.wait("Fetch", client_id="second")  # so it has asked where the topic ends
+            two = TwoLeaders(kafka_broker, stack)
+            kafka_broker.requests.wait("Fetch", client_id="second")  # It has fetched the end offset.
             assert register(two.first.url, "a", record("A")) == 1
             other = threads.submit(register, two.second.url, "b", record("B"))
             kafka_broker.requests.wait("Produce", client_id="second")
@@ -72,7 +72,7 @@ def test_two_terms_of_one_number(kafka_broker: Broker) -> None:
     assert not any(request.errors for request in (repeated, begun, stored))
 
 
-def test_a_write_whose_answer_is_lost_is_found_again(two: Two) -> None:
+def test_write_with_lost_response_is_not_repeated(two: TwoLeaders) -> None:
     register(two.first.url, "a", record("A"))
     two.broker.faults.on(api="Produce", client_id="first", times=1).cut_after()
     assert register(two.first.url, "b", record("B")) == 2
@@ -82,9 +82,9 @@ def test_a_write_whose_answer_is_lost_is_found_again(two: Two) -> None:
     assert ask(two.first.url, "DELETE", "/subjects/a") == (200, [1])
 
 
-def test_epochs_that_are_used_up(two: Two) -> None:
-    """The next term has another producer id, and the old one is closed."""
-    data = written({WRITER: "somebody"})
+def test_last_epoch_switches_to_the_next_producer_id(two: TwoLeaders) -> None:
+    """The next term has another producer ID, and the old ID is fenced."""
+    data = written({WRITER: "other"})
     batch = build_batch(
         [Record(0, 0, written_key(Key(NOOP)), data)],
         producer_id=FIRST_PRODUCER_ID,
@@ -95,19 +95,19 @@ def test_epochs_that_are_used_up(two: Two) -> None:
     topic = TopicProduceData(name=TOPIC, partition_data=[PartitionProduceData(records=batch)])
     with Way(two.broker.bootstrap_servers, ClientSettings({})).reach() as cluster:
         request = ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[topic])
-        answer = cluster.ask(request)
-        assert answer.responses[0].partition_responses[0].error_code == 0
+        response = cluster.ask(request)
+        assert response.responses[0].partition_responses[0].error_code == 0
         assert register(two.first.url, "a", record("A")) == 1
-        answer = cluster.ask(request)
-        assert answer.responses[0].partition_responses[0].error_code == 47  # INVALID_PRODUCER_EPOCH
+        response = cluster.ask(request)
+        assert response.responses[0].partition_responses[0].error_code == 47  # INVALID_PRODUCER_EPOCH
     assert register(two.second.url, "b", record("B")) == 2
 
 
-def test_both_at_once_give_no_id_twice(two: Two) -> None:
+def test_concurrent_leaders_assign_no_id_twice(two: TwoLeaders) -> None:
     with ThreadPoolExecutor(16) as threads:
         registries = [two.first, two.second] * 30
-        asked = [
+        futures = [
             threads.submit(register, registry.url, f"s{number}", record(f"R{number}"))
             for number, registry in enumerate(registries)
         ]
-        assert sorted(each.result() for each in asked) == [*range(1, 61)]
+        assert sorted(each.result() for each in futures) == [*range(1, 61)]

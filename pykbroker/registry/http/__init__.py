@@ -1,6 +1,9 @@
-"""The registry as its clients see it: HTTP with JSON, by the paths and the error codes of Confluent's.
+"""The registry's REST API, with the paths, parameters and error codes of Confluent Schema Registry.
 
-routes.py    which path is answered by whom          asked.py   one request, and what it says, checked
-reads.py     what is answered from what is there     changes.py what is changed, as a command (deciding/commands.py)
-rules.py     whether a set of rules makes sense      server.py  connections, logins, and requests for who writes
+server.py   connections, error responses, and forwarding to the leader
+logins.py   HTTP basic authentication
+routes.py   the handler for each path and method
+request.py  the validated path, query and body of a request
+reads.py    handlers that only read
+writes.py   handlers that turn a request into a command (see decisions/)
 """

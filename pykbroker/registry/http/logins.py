@@ -1,12 +1,12 @@
-"""Who may ask the registry: the users of the brokers, by the names and passwords by which they log in there.
+"""HTTP basic authentication with the SASL user names and passwords of the brokers.
 
-A broker is asked whether a password is right, as by any client that logs in. What it has confirmed holds for a minute.
+The registry verifies a password by authenticating to a broker with it, and caches a success for a minute.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode
-from binascii import Error as NoBase64
+from binascii import Error as Base64Error
 from hashlib import sha256
 from threading import Lock
 
@@ -19,54 +19,59 @@ from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.web_server import HttpRefusal
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-VALID_MS = 60_000
-MOST_REMEMBERED = 1000
+CACHE_TTL_MS = 60_000
+MAX_CACHED = 1000
 
 
 class Logins:
-    """client: how the registry itself logs in. Raises: ConfigError, where that is not by a password."""
+    """Authenticate clients with the SASL mechanism of `client`, the registry's own connection settings.
+
+    Raises:
+        ConfigError: That mechanism does not use a password.
+    """
 
     def __init__(self, servers: str, client: ClientSettings) -> None:
         if client.mechanism not in MECHANISMS:
-            fix = f"clients of the registry can show only passwords ({', '.join(MECHANISMS)}); --no-login lets all in"
+            fix = f"HTTP basic authentication needs {', '.join(MECHANISMS)}; --no-authentication turns it off"
             raise ConfigError("sasl.mechanism", client.mechanism, fix)
         self._servers = servers
         self._client = client
         self._clock = SystemClock()
         self._salt = self._clock.random_bytes(16)
-        self._confirmed: dict[bytes, int] = {}
+        self._valid_until_ms: dict[bytes, int] = {}
         self._lock = Lock()
 
     def check(self, authorization: str | None) -> None:
-        """authorization: of the request. Raises: HttpRefusal."""
-        kind, _, data = (authorization or "").partition(" ")
-        if kind.lower() != "basic":
-            raise HttpRefusal(401, "log in as a user of the brokers, by basic authentication")
-        seen = sha256(self._salt + data.encode()).digest()
+        """Raise HttpRefusal unless a request's Authorization header has valid credentials."""
+        scheme, _, encoded = (authorization or "").partition(" ")
+        if scheme.lower() != "basic":
+            raise HttpRefusal(
+                401, "Authentication required: use HTTP basic authentication with a SASL user of the brokers"
+            )
+        cache_key = sha256(self._salt + encoded.encode()).digest()
         now_ms = self._clock.monotonic_ms()
-        if self._confirmed.get(seen, 0) > now_ms:
+        if self._valid_until_ms.get(cache_key, 0) > now_ms:
             return
         try:
-            user, colon, password = b64decode(data, validate=True).decode().partition(":")
-        except (NoBase64, ValueError):
-            raise HttpRefusal(401, "the login is not NAME:PASSWORD in base64") from None
+            user, colon, password = b64decode(encoded, validate=True).decode().partition(":")
+        except (Base64Error, ValueError):
+            raise HttpRefusal(401, "The credentials must be NAME:PASSWORD in base64") from None
         if not colon or not user or not password:
-            raise HttpRefusal(401, "the login has no name, or no password")
-        self._ask(user, password)
+            raise HttpRefusal(401, "The credentials have no user name or no password")
+        self._authenticate(user, password)
         with self._lock:
-            if len(self._confirmed) >= MOST_REMEMBERED:
-                self._confirmed.clear()
-            self._confirmed[seen] = now_ms + VALID_MS
+            if len(self._valid_until_ms) >= MAX_CACHED:
+                self._valid_until_ms.clear()
+            self._valid_until_ms[cache_key] = now_ms + CACHE_TTL_MS
 
-    def _ask(self, user: str, password: str) -> None:
-        """Raises: HttpRefusal."""
+    def _authenticate(self, user: str, password: str) -> None:
         values = {name: value for name, value in self._client.values.items() if name != JAAS}
         client = ClientSettings({**values, "sasl.username": user, "sasl.password": password})
         try:
             Cluster.reach(self._servers, client).close()
         except NotReached as error:
             if isinstance(error.__cause__, LoginFailed):
-                raise HttpRefusal(401, "the brokers know no such user with this password") from None
-            raise HttpRefusal(503, f"no broker can check the login now: {error}") from None
+                raise HttpRefusal(401, "Authentication failed: invalid user name or password") from None
+            raise HttpRefusal(503, f"No broker is available to verify the credentials: {error}") from None
         except StartError as error:
-            raise HttpRefusal(401, f"this login cannot be tried: {error}") from None
+            raise HttpRefusal(401, f"The credentials cannot be verified: {error}") from None

@@ -1,342 +1,347 @@
-"""What is answered from what is there. Nothing here waits: each looks at the subjects as they are at this moment.
+"""Handlers that only read. Each works on the current state and waits for neither the leader nor the topic.
 
-A subject without a context that is not there is looked for in the other contexts, too, as are its ids.
+If an unqualified subject is not in the default context, it is looked up in the other contexts too, and so are its IDs.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from pykbroker.registry.deciding.levels import objections
-from pykbroker.registry.deciding.parsed import References
-from pykbroker.registry.deciding.registering import look_up, understood
-from pykbroker.registry.http.asked import LATEST, Asked
-from pykbroker.registry.names import ANY_CONTEXT, DEFAULT, Name, beside, context_of, name_of
+from pykbroker.errors import StartError
+from pykbroker.registry.contracts import rules_of
+from pykbroker.registry.decisions.commands import LATEST
+from pykbroker.registry.decisions.compatibility import check_compatibility
+from pykbroker.registry.decisions.loader import invalid_schema_errors, load
+from pykbroker.registry.decisions.lookup import look_up, prepare
+from pykbroker.registry.http.request import RestRequest
+from pykbroker.registry.names import (
+    CONTEXT_WILDCARD,
+    DEFAULT_CONTEXT,
+    QualifiedSubject,
+    context_of,
+    parse_subject,
+    qualify_with_parent,
+)
 from pykbroker.registry.refusals import (
-    Refused,
-    no_compatibility,
-    no_mode,
-    no_schema,
-    no_subject,
-    no_version,
+    RegistryError,
+    config_not_found,
+    mode_not_found,
+    schema_not_found,
+    store_failed,
+    subject_not_found,
+    version_not_found,
 )
 from pykbroker.registry.schemas import TYPES, Schema
-from pykbroker.registry.shapes import KINDS_OF_RULES
-from pykbroker.registry.stored import Document, Version
+from pykbroker.registry.stored import Version
+from pykbroker.registry.subjects import has_prefix
 
-MOST_SCHEMAS = 1000  # in one answer
+MAX_SCHEMAS = 1000  # In one response.
 FORMATS: dict[str, Callable[[Schema], str]] = {
     "resolved": lambda schema: schema.whole,
     "serialized": lambda schema: schema.serialized,
+    "ignore_extensions": lambda schema: schema.without_extensions,
 }
 
 T = TypeVar("T")
 
 
-def document(version: Version) -> dict[str, Any]:
-    """As clients read it. What is empty is left out."""
-    found = {
+def to_json(version: Version, *omitted: str) -> dict[str, Any]:
+    """Return a version as a response has it, without its empty fields and those in `omitted`."""
+    fields = {
         "subject": version.subject,
         "version": version.version,
         "id": version.id,
         "guid": version.guid,
         "schemaType": version.type,
-        "references": [reference._asdict() for reference in version.references],
+        "references": [reference._asdict() for reference in version.references] or None,
         "metadata": version.metadata,
-        "ruleSet": version.rules,
+        "ruleSet": version.rule_set,
         "schema": version.text,
         "ts": version.timestamp_ms or None,
         "deleted": version.is_deleted,
     }
-    return {name: value for name, value in found.items() if value is not None and value != []}
+    return {name: value for name, value in fields.items() if value is not None and name not in omitted}
 
 
-def formatted(asked: Asked, version: Version) -> Version:
-    """As `format` and `referenceFormat` ask for it. Formats that are not known change nothing. Raises: Refused."""
-    if asked.text("format") in FORMATS:
-        schema = References(asked.subjects).schema(version)
-        version = version._replace(text=FORMATS[asked.text("format")](schema))
-    if asked.text("referenceFormat") == "qualified":
-        references = [
-            each._replace(subject=beside(version.subject, each.subject)) for each in version.references
-        ]
-        version = version._replace(references=tuple(references))
+def formatted(request: RestRequest, version: Version) -> Version:
+    """Apply the `format` and `referenceFormat` parameters, which keep the GUID. An unknown format changes nothing."""
+    if (format_schema := FORMATS.get(request.param("format").lower())) is not None:
+        with invalid_schema_errors(version.type):
+            version = version._replace(
+                text=format_schema(load(request.subjects, version)), md5=version.digest
+            )
+    if request.param("referenceFormat") == "qualified":
+        references = tuple(
+            each._replace(subject=qualify_with_parent(version.subject, each.subject))
+            for each in version.references
+        )
+        version = version._replace(references=references, md5=version.digest)
     return version
 
 
-def somewhere(asked: Asked, subject: str, find: Callable[[str], T | None]) -> T | None:
-    """What is found for the subject, or for its name in another context."""
+def in_any_context(request: RestRequest, subject: str, find: Callable[[str], T | None]) -> T | None:
+    """Call `find` with the subject and, if it is unqualified, with its name in each context until one has a result."""
     found = find(subject)
-    if found is None and context_of(subject) == DEFAULT:
-        for context in [*asked.subjects.contexts]:
-            found = find(str(Name(context, name_of(subject).subject)))
+    if found is None and context_of(subject) == DEFAULT_CONTEXT:
+        for context in sorted(request.subjects.contexts):
+            found = find(str(QualifiedSubject(context, subject)))
             if found is not None:
-                return found
+                break
     return found
 
 
-def version_in_path(asked: Asked, with_deleted: bool) -> Version:
-    """Raises: Refused."""
-    number, subjects = asked.version(), asked.subjects
+def version_in_path(request: RestRequest, include_deleted: bool) -> Version:
+    number, subjects = request.version(), request.subjects
 
     def find(name: str) -> Version | None:
-        return subjects.latest(name) if number == LATEST else subjects.at(name, number, with_deleted)
+        return subjects.latest(name) if number == LATEST else subjects.version(name, number, include_deleted)
 
-    found = somewhere(asked, asked.subject, find)
-    if found is None:
-        if subjects.has(asked.subject, with_deleted):
-            raise no_version(number)
-        raise no_subject(asked.subject)
-    return found
-
-
-# -- subjects --------------------------------------------------------------------------------------------------------------
+    version = in_any_context(request, request.subject, find)
+    if version is None:
+        if subjects.has_subjects(request.subject, include_deleted):
+            raise version_not_found(number)
+        raise subject_not_found(request.subject)
+    return version
 
 
-def list_subjects(asked: Asked) -> Any:
-    only = asked.says("deletedOnly")
-    there = asked.subjects.names(only or asked.says("deleted"), prefix(asked, ANY_CONTEXT))
-    if only:
-        there = [name for name in there if not asked.subjects.of(name)]
-    return asked.page(there)
+def subject_prefix(request: RestRequest, default: str) -> str:
+    if request.context == DEFAULT_CONTEXT and "subjectPrefix" not in request.query:
+        return default
+    prefix = request.param("subjectPrefix")
+    return prefix if prefix.startswith(CONTEXT_WILDCARD) else request.qualify(prefix)
 
 
-def prefix(asked: Asked, usual: str) -> str:
-    if asked.context != DEFAULT or "subjectPrefix" in asked.query:
-        text = asked.text("subjectPrefix")
-        return text if text.startswith(ANY_CONTEXT) else asked.in_context(text)
-    return usual
+# /subjects and /compatibility
 
 
-def list_versions(asked: Asked) -> Any:
-    only, deleted = asked.says("deletedOnly"), asked.says("deleted")
-    if not asked.subjects.has(asked.subject, deleted or only):
-        raise no_subject(asked.subject)
-    as_negative = asked.says("deletedAsNegative")
-    found = asked.subjects.of(asked.subject, with_deleted=deleted or only or as_negative)
-    if only and not as_negative:
-        found = [version for version in found if version.is_deleted]
-    signs = (-1 if version.is_deleted and as_negative else 1 for version in found)
-    return asked.page([sign * version.version for sign, version in zip(signs, found, strict=True)])
+def list_subjects(request: RestRequest) -> Any:
+    deleted_only = request.flag("deletedOnly")
+    names = request.subjects.names(
+        deleted_only or request.flag("deleted"), subject_prefix(request, CONTEXT_WILDCARD)
+    )
+    if deleted_only:
+        names = [name for name in names if not request.subjects.versions(name)]
+    return request.page(names)
 
 
-def one_version(asked: Asked) -> Any:
-    return document(formatted(asked, version_in_path(asked, asked.says("deleted"))))
+def list_versions(request: RestRequest) -> Any:
+    deleted_only, as_negative = request.flag("deletedOnly"), request.flag("deletedAsNegative")
+    include_deleted = deleted_only or request.flag("deleted")
+    if not request.subjects.has_subjects(request.subject, include_deleted):
+        raise subject_not_found(request.subject)
+    versions = request.subjects.versions(request.subject, include_deleted or as_negative)
+    if as_negative:
+        return request.page([-each.version if each.is_deleted else each.version for each in versions])
+    return request.page([each.version for each in versions if each.is_deleted or not deleted_only])
 
 
-def text_of_version(asked: Asked) -> Any:
-    return formatted(asked, version_in_path(asked, asked.says("deleted"))).text
+def get_version(request: RestRequest) -> Any:
+    return to_json(formatted(request, version_in_path(request, request.flag("deleted"))))
 
 
-def referents(asked: Asked) -> Any:
-    """Ids of the schemas that refer to this one."""
-    version = version_in_path(asked, with_deleted=True)
-    found = asked.subjects.referents(version.subject, version.version, asked.says("deleted"))
-    return asked.page(sorted({each.id for each in found}), MOST_SCHEMAS)
+def get_version_text(request: RestRequest) -> Any:
+    return formatted(request, version_in_path(request, request.flag("deleted"))).text
 
 
-def with_metadata(asked: Asked) -> Any:
-    """The latest version that has these properties."""
-    wanted = dict(zip(asked.query.get("key", []), asked.query.get("value", []), strict=False))
-    for version in reversed(asked.subjects.of(asked.subject, asked.says("deleted"))):
-        properties = (version.metadata or {}).get("properties") or {}
-        if version.metadata is not None and wanted.items() <= properties.items():
-            return document(formatted(asked, version))
-    if asked.subjects.has(asked.subject, asked.says("deleted")):
-        raise no_schema()
-    raise no_subject(asked.subject)
+def list_referrer_ids(request: RestRequest) -> Any:
+    version = version_in_path(request, include_deleted=True)
+    referrers = request.subjects.referrers(version.subject, version.version, request.flag("deleted"))
+    return request.page(sorted({referrer.id for referrer in referrers}), MAX_SCHEMAS)
 
 
-def find_schema(asked: Asked) -> Any:
-    """The version of a subject that has the schema in the body."""
-    subjects, deleted, offered = asked.subjects, asked.says("deleted"), asked.offered()
-    subject = asked.subject
+def get_latest_with_metadata(request: RestRequest) -> Any:
+    wanted = dict(zip(request.query.get("key", []), request.query.get("value", []), strict=False))
+    versions = request.subjects.versions(request.subject, request.flag("deleted"))
+    for version in reversed(versions):
+        if version.metadata is not None and wanted.items() <= version.metadata.get("properties", {}).items():
+            return to_json(formatted(request, version))
+    raise schema_not_found() if versions else subject_not_found(request.subject)
+
+
+def look_up_schema(request: RestRequest) -> Any:
+    subjects, subject = request.subjects, request.subject
+    include_deleted, wanted = request.flag("deleted"), request.schema_request()
 
     def find(name: str) -> Version | None:
-        normalizes = is_normalized(asked, name)
+        if name != subject and not subjects.versions(name, include_deleted):
+            return None
         try:
-            return look_up(subjects, name, offered, normalizes, deleted)
-        except Refused:
+            return look_up(subjects, name, wanted, request.should_normalize(name), include_deleted)
+        except RegistryError:
             if name == subject:
                 raise
-            return None  # another context may not have what it refers to
+            return None  # Another context may lack the referenced subjects.
 
-    found = somewhere(asked, subject, find)
-    if found is None:
-        raise no_schema() if subjects.has(subject, deleted) else no_subject(subject)
-    return document(formatted(asked, found))
+    version = in_any_context(request, subject, find)
+    if version is None:
+        raise (
+            schema_not_found()
+            if subjects.has_subjects(subject, include_deleted)
+            else subject_not_found(subject)
+        )
+    return to_json(formatted(request, version))
 
 
-def is_normalized(asked: Asked, subject: str) -> bool:
-    return asked.says("normalize") or asked.subjects.config_in_force(subject).get("normalize") is True
-
-
-def check(asked: Asked) -> Any:
-    """Whether the schema in the body may follow: one version if the path names it, else as the subject's level says."""
-    subjects, subject = asked.subjects, asked.subject
-    if len(asked.places) > 1:
-        number = asked.version()
-        version = subjects.latest(subject) if number == LATEST else subjects.at(subject, number)
-        if version is None and number != LATEST:
-            raise no_version(number)
-        earlier = [] if version is None else [version]
-    else:
-        earlier = subjects.of(subject)
+def check_schema(request: RestRequest) -> Any:
+    """Check a schema against the version in the path or, without one, as a registration would."""
+    subjects, subject = request.subjects, request.subject
+    earlier = subjects.versions(subject)
+    if len(request.path_params) > 1:
+        number = request.version()
+        earlier = earlier[-1:] if number == LATEST else [each for each in earlier if each.version == number]
+        if not earlier and number != LATEST:
+            raise version_not_found(number)
     try:
-        references, offered = References(subjects), asked.offered()
-        offer = understood(references, subject, offered, is_normalized(asked, subject))
-        config = subjects.config_in_force(subject)
-        found = objections(config, offer.schema, offered.metadata, earlier, references.schema)
-    except Refused as error:
-        if not asked.says("verbose") or error.status != 422:
+        as_new = bool(subjects.setting(subject, "validateNewSchemas"))
+        normalize = request.should_normalize(subject)
+        candidate = prepare(subjects, subject, request.schema_request(), normalize, as_new=as_new)
+        messages = check_compatibility(subjects, candidate, earlier)
+    except RegistryError as error:
+        if not request.flag("verbose") or error.status != 422:
             raise
-        found = [str(error)]
-    answer: dict[str, Any] = {"is_compatible": not found}
-    return {**answer, "messages": found} if asked.says("verbose") else answer
+        messages = [str(error)]
+    return {"is_compatible": not messages, **({"messages": messages} if request.flag("verbose") else {})}
 
 
-# -- schemas ---------------------------------------------------------------------------------------------------------------
+# /schemas
 
 
-def list_schemas(asked: Asked) -> Any:
-    subjects, rule_type = asked.subjects, asked.text("ruleType")
-    found = []
-    for name in subjects.names(asked.says("deleted"), prefix(asked, "")):
-        versions = subjects.of(name, asked.says("deleted"))
-        found += versions[-1:] if asked.says("latestOnly") else versions
-    if rule_type:
-        found = [version for version in found if rule_type in rule_types(version.rules)]
-    return [document(version) for version in asked.page(found, MOST_SCHEMAS)]
+def list_schemas(request: RestRequest) -> Any:
+    subjects, prefix, include_deleted = request.subjects, subject_prefix(request, ""), request.flag("deleted")
+    aliases = aliases_by_subject(request, prefix) if request.flag("aliases") else {}
+    versions = []
+    for name in sorted({*subjects.names(include_deleted, prefix), *aliases}):
+        versions += subjects.versions(name, include_deleted)[-1 if request.flag("latestOnly") else 0 :]
+    if rule_type := request.param("ruleType"):
+        versions = [
+            each
+            for each in versions
+            if any(rule.get("type") == rule_type for rule in rules_of(each.rule_set))
+        ]
+    return [
+        to_json(version) | ({"aliases": aliases[version.subject]} if version.subject in aliases else {})
+        for version in request.page(versions, MAX_SCHEMAS)
+    ]
 
 
-def rule_types(rules: Document | None) -> set[Any]:
-    return {rule.get("type") for kind in KINDS_OF_RULES for rule in (rules or {}).get(kind) or ()}
+def aliases_by_subject(request: RestRequest, prefix: str) -> dict[str, list[str]]:
+    """Return the aliases that start with `prefix`, by the subject that they stand for."""
+    aliases = defaultdict(list)
+    for name in sorted(name for name in [*request.subjects.configs] if name and has_prefix(name, prefix)):
+        if (target := request.resolve_alias(name)) != name:
+            aliases[target].append(name)
+    return aliases
 
 
-def list_types(asked: Asked) -> Any:
+def list_schema_types(request: RestRequest) -> Any:
     return [*TYPES]
 
 
-def subject_in_query(asked: Asked) -> Name:
-    return name_of(asked.behind_alias(asked.in_context(asked.text("subject"))))
+def version_by_id(request: RestRequest) -> Version:
+    """Return a version with the ID in the path, preferably one of the `subject` parameter."""
+    subjects, schema_id = request.subjects, request.schema_id()
+    name = request.resolve_alias(request.qualify(request.param("subject")))
+    version = None
+    if parse_subject(name).subject:
+        version = in_any_context(
+            request, name, lambda each: subjects.by_id(schema_id, context_of(each), each)
+        )
+    version = version or subjects.by_id(schema_id, context_of(name))
+    if version is None:
+        raise schema_not_found(schema_id)
+    return version
 
 
-def version_with_id(asked: Asked) -> Version:
-    """Raises: Refused."""
-    number, name = asked.number(), subject_in_query(asked)
-    subjects = asked.subjects
-
-    def find(text: str) -> Version | None:
-        wanted = name_of(text)
-        return subjects.with_id(number, wanted.context, text if wanted.subject else None)
-
-    found = somewhere(asked, str(name), find) if name.subject else find(str(name))
-    found = found or subjects.with_id(number, name.context)
-    if found is None:
-        raise no_schema(number)
-    return found
+def get_schema(request: RestRequest) -> Any:
+    version = version_by_id(request)
+    response = to_json(formatted(request, version), "id")
+    if request.flag("fetchMaxId"):
+        response["maxId"] = request.subjects.highest_ids[context_of(version.subject)]
+    return response
 
 
-def one_schema(asked: Asked) -> Any:
-    """By its id."""
-    version = version_with_id(asked)
-    found = document(formatted(asked, version))
-    del found["id"]
-    if "subject" not in asked.query and asked.context == DEFAULT:
-        del found["subject"], found["version"]
-    if asked.says("fetchMaxId"):
-        found["maxId"] = asked.subjects.highest[context_of(version.subject)]
-    return found
+def get_schema_text(request: RestRequest) -> Any:
+    return formatted(request, version_by_id(request)).text
 
 
-def text_of_schema(asked: Asked) -> Any:
-    return formatted(asked, version_with_id(asked)).text
+def list_versions_by_id(request: RestRequest) -> Any:
+    context = context_of(version_by_id(request).subject)
+    versions = request.subjects.all_by_id(request.schema_id(), context, request.flag("deleted"))
+    return [{"subject": each.subject, "version": each.version} for each in request.page(versions)]
 
 
-def versions_with_id(asked: Asked) -> list[Version]:
-    """Raises: Refused."""
-    context = context_of(version_with_id(asked).subject)
-    return asked.subjects.all_with_id(asked.number(), context, asked.says("deleted"))
+def list_subjects_by_id(request: RestRequest) -> Any:
+    return [each["subject"] for each in list_versions_by_id(request)]
 
 
-def subjects_of_schema(asked: Asked) -> Any:
-    return asked.page([version.subject for version in versions_with_id(asked)])
-
-
-def versions_of_schema(asked: Asked) -> Any:
-    found = versions_with_id(asked)
-    return asked.page([{"subject": version.subject, "version": version.version} for version in found])
-
-
-def with_guid(asked: Asked) -> Iterator[tuple[str, int]]:
-    """Contexts, and the id that the schema has there."""
+def ids_by_guid(request: RestRequest) -> Iterator[tuple[str, int]]:
+    """Yield each context that has the GUID in the path, with the schema's ID in it."""
     try:
-        digest = bytes.fromhex(asked.places[0].replace("-", ""))
+        digest = bytes.fromhex(request.path_params[0].replace("-", ""))
     except ValueError:
         return
-    for context in [DEFAULT, *asked.subjects.contexts]:
-        number = asked.subjects.id_of(digest, context)
-        if number is not None:
-            yield context, number
+    for context in [DEFAULT_CONTEXT, *sorted(request.subjects.contexts)]:
+        schema_id = request.subjects.id_by_digest(digest, context)
+        if schema_id is not None:
+            yield context, schema_id
 
 
-def schema_with_guid(asked: Asked) -> Any:
-    for context, number in with_guid(asked):
-        version = asked.subjects.with_id(number, context)
+def get_schema_by_guid(request: RestRequest) -> Any:
+    for context, schema_id in ids_by_guid(request):
+        version = request.subjects.by_id(schema_id, context)
         if version is not None:
-            found = document(formatted(asked, version))
-            return {name: found[name] for name in found if name not in ("subject", "version", "id")}
-    raise no_schema(asked.places[0][:100])
+            return to_json(formatted(request, version), "subject", "version", "id")
+    raise schema_not_found(request.path_params[0][:100])
 
 
-def ids_with_guid(asked: Asked) -> Any:
-    return [{"context": context, "id": number} for context, number in with_guid(asked)]
+def list_ids_by_guid(request: RestRequest) -> Any:
+    return [{"context": context, "id": schema_id} for context, schema_id in ids_by_guid(request)]
 
 
-# -- settings --------------------------------------------------------------------------------------------------------------
+# /config, /mode, /contexts and /v1/metadata
 
 
-def one_config(asked: Asked) -> Any:
-    if asked.says("defaultToGlobal"):
-        return asked.subjects.config_in_force(asked.scope)
-    found = asked.subjects.config(asked.scope)
-    if found is None:
-        raise no_compatibility(asked.scope or "")
-    return found
+def get_config(request: RestRequest) -> Any:
+    subjects, scope = request.subjects, request.scope
+    config = subjects.effective_config(scope) if request.flag("defaultToGlobal") else subjects.config(scope)
+    if config is None:
+        raise config_not_found(scope or "")
+    return config
 
 
-def one_mode(asked: Asked) -> Any:
-    subjects, scope = asked.subjects, asked.scope
-    found = subjects.mode_in_force(scope) if asked.says("defaultToGlobal") else subjects.mode(scope)
-    if found is None:
-        raise no_mode(scope or "")
-    return {"mode": found}
+def get_mode(request: RestRequest) -> Any:
+    subjects, scope = request.subjects, request.scope
+    mode = subjects.effective_mode(scope) if request.flag("defaultToGlobal") else subjects.mode(scope)
+    if mode is None:
+        raise mode_not_found(scope or "")
+    return {"mode": mode}
 
 
-def list_contexts(asked: Asked) -> Any:
-    there = [DEFAULT, *sorted(asked.subjects.contexts)]
-    return asked.page([name for name in there if name.startswith(asked.text("contextPrefix"))])
+def list_contexts(request: RestRequest) -> Any:
+    contexts = [DEFAULT_CONTEXT, *sorted(request.subjects.contexts)]
+    return request.page([name for name in contexts if name.startswith(request.param("contextPrefix"))])
 
 
-def nothing(asked: Asked) -> Any:
+def get_root(request: RestRequest) -> Any:
     return {}
 
 
-def known(asked: Asked) -> dict[str, Any] | None:
-    """The answer to a request to register what is there already: nobody has to write anything. Raises: Refused."""
-    offered, subject = asked.offered(), asked.subject
-    config = asked.subjects.config_in_force(subject)
-    adds = any(name.startswith(("default", "override")) for name in config)
-    if offered.version or offered.id >= 0 or adds or not offered.text.strip():
-        return None
-    found = look_up(asked.subjects, subject, offered, is_normalized(asked, subject))
-    return None if found is None else registered(asked, found)
+def get_cluster_id(request: RestRequest) -> Any:
+    try:
+        kafka_cluster, group = request.cluster_ids()
+    except StartError as error:
+        raise store_failed(str(error)) from None
+    clusters = {"kafka-cluster": kafka_cluster, "schema-registry-cluster": group}
+    return {"scope": {"path": [], "clusters": clusters}, "id": ""}
 
 
-def registered(asked: Asked, version: Version) -> dict[str, Any]:
-    """A descriptor in base64 is given back as it came: Python's client keeps it from here to read its own records by."""
-    found = document(version)
-    del found["subject"]
-    sent = asked.offered().text
-    return found | {"schema": sent} if version.type == "PROTOBUF" and ";" not in sent else found
+def get_server_version(request: RestRequest) -> Any:
+    from importlib.metadata import version
+
+    return {"version": version("pykbroker"), "commitId": "unknown"}
+
+
+def get_deployment(request: RestRequest) -> Any:
+    return {"attributes": []}

@@ -1,6 +1,6 @@
-"""Which path is answered by whom. `*` in a path is anything, and comes as one of `Asked.places`.
+"""The handler for each path and method. A `*` matches any segment, which becomes one of `RestRequest.path_params`.
 
-`/contexts/NAME` may stand before each path: then names without a context are meant in that one.
+Every path can have the prefix `/contexts/NAME`. Unqualified subjects are then in that context.
 """
 
 from __future__ import annotations
@@ -8,83 +8,83 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from pykbroker.registry.deciding.commands import Command
-from pykbroker.registry.http import changes, reads
-from pykbroker.registry.http.asked import Asked
+from pykbroker.registry.decisions.commands import Command
+from pykbroker.registry.http import reads, writes
+from pykbroker.registry.http.request import RestRequest
 
-Reading = Callable[[Asked], Any]
-
-
-class Change(NamedTuple):
-    """Of what only one registry writes. tell: makes the answer of what was decided. known: an answer without a change."""
-
-    command: Callable[[Asked], Command]
-    tell: Callable[[Asked, Any], Any] = changes.same
-    known: Reading | None = None
+ReadHandler = Callable[[RestRequest], Any]
+"""Returns the response: a string is sent as it is, None as 204 No Content, and anything else as JSON."""
 
 
-VERSION = "subjects/*/versions/*"
-ROUTES: dict[str, dict[str, Reading | Change]] = {
-    "": {"GET": reads.nothing, "POST": reads.nothing},
+class WriteHandler(NamedTuple):
+    """A request that only the leader can execute. `response` converts the command's result."""
+
+    command: Callable[[RestRequest], Command]
+    response: Callable[[RestRequest, Any], Any] = lambda request, result: result
+
+
+Handlers = dict[str, ReadHandler | WriteHandler]
+
+CONFIG: Handlers = {
+    "GET": reads.get_config,
+    "PUT": WriteHandler(writes.update_config, writes.config_response),
+    "DELETE": WriteHandler(writes.delete_config),
+}
+MODE: Handlers = {
+    "GET": reads.get_mode,
+    "PUT": WriteHandler(writes.set_mode, writes.mode_response),
+    "DELETE": WriteHandler(writes.delete_mode, writes.mode_response),
+}
+ROUTES: dict[str, Handlers] = {
+    "": {"GET": reads.get_root, "POST": reads.get_root},
     "subjects": {"GET": reads.list_subjects},
-    "subjects/*": {"POST": reads.find_schema, "DELETE": Change(changes.delete_subject)},
-    "subjects/*/metadata": {"GET": reads.with_metadata},
+    "subjects/*": {"POST": reads.look_up_schema, "DELETE": WriteHandler(writes.delete_subject)},
+    "subjects/*/metadata": {"GET": reads.get_latest_with_metadata},
     "subjects/*/versions": {
         "GET": reads.list_versions,
-        "POST": Change(changes.register, reads.registered, reads.known),
+        "POST": WriteHandler(writes.register, writes.register_response),
     },
-    VERSION: {"GET": reads.one_version, "DELETE": Change(changes.delete_version)},
-    f"{VERSION}/schema": {"GET": reads.text_of_version},
-    f"{VERSION}/referencedby": {"GET": reads.referents},
+    "subjects/*/versions/*": {"GET": reads.get_version, "DELETE": WriteHandler(writes.delete_version)},
+    "subjects/*/versions/*/schema": {"GET": reads.get_version_text},
+    "subjects/*/versions/*/referencedby": {"GET": reads.list_referrer_ids},
     "schemas": {"GET": reads.list_schemas},
-    "schemas/types": {"GET": reads.list_types},
-    "schemas/ids/*": {"GET": reads.one_schema},
-    "schemas/ids/*/schema": {"GET": reads.text_of_schema},
-    "schemas/ids/*/subjects": {"GET": reads.subjects_of_schema},
-    "schemas/ids/*/versions": {"GET": reads.versions_of_schema},
-    "schemas/guids/*": {"GET": reads.schema_with_guid},
-    "schemas/guids/*/ids": {"GET": reads.ids_with_guid},
-    "compatibility/subjects/*/versions": {"POST": reads.check},
-    "compatibility/subjects/*/versions/*": {"POST": reads.check},
-    "config": {
-        "GET": reads.one_config,
-        "PUT": Change(changes.change_config, changes.config_changed),
-        "DELETE": Change(changes.delete_config),
-    },
-    "mode": {
-        "GET": reads.one_mode,
-        "PUT": Change(changes.change_mode, changes.mode_changed),
-        "DELETE": Change(changes.delete_mode, changes.mode_changed),
-    },
+    "schemas/types": {"GET": reads.list_schema_types},
+    "schemas/ids/*": {"GET": reads.get_schema},
+    "schemas/ids/*/schema": {"GET": reads.get_schema_text},
+    "schemas/ids/*/subjects": {"GET": reads.list_subjects_by_id},
+    "schemas/ids/*/versions": {"GET": reads.list_versions_by_id},
+    "schemas/guids/*": {"GET": reads.get_schema_by_guid},
+    "schemas/guids/*/ids": {"GET": reads.list_ids_by_guid},
+    "compatibility/subjects/*/versions": {"POST": reads.check_schema},
+    "compatibility/subjects/*/versions/*": {"POST": reads.check_schema},
+    "config": CONFIG,
+    "config/*": CONFIG,
+    "mode": MODE,
+    "mode/*": MODE,
     "contexts": {"GET": reads.list_contexts},
-    "contexts/*": {"DELETE": Change(changes.delete_context)},
+    "contexts/*": {"DELETE": WriteHandler(writes.delete_context)},
+    "v1/metadata/id": {"GET": reads.get_cluster_id},
+    "v1/metadata/version": {"GET": reads.get_server_version},
+    "v1/metadata/deployment": {"GET": reads.get_deployment},
 }
-ROUTES["config/*"], ROUTES["mode/*"] = ROUTES["config"], ROUTES["mode"]
-TEXT = (reads.text_of_version, reads.text_of_schema)
-"""Whose answers are a schema as it is, and no JSON around it."""
+PATTERNS = [(path.split("/") if path else [], handlers) for path, handlers in ROUTES.items()]
 
 
-class Found(NamedTuple):
-    """methods: what there is for this path. places, context: as in Asked."""
-
-    methods: dict[str, Reading | Change]
-    places: tuple[str, ...]
+class RouteMatch(NamedTuple):
+    handlers: Handlers
+    path_params: tuple[str, ...]
     context: str | None
 
 
-def route(parts: list[str]) -> Found | None:
-    """parts: of the path. None: there is no such path."""
-    if len(parts) > 2 and parts[0] == "contexts":
-        found = route(parts[2:])
-        return None if found is None else found._replace(context=parts[1])
-    for pattern, methods in BY_LENGTH.get(len(parts), ()):
-        if all(wanted in ("*", part) for wanted, part in zip(pattern, parts, strict=True)):
-            places = (part for wanted, part in zip(pattern, parts, strict=True) if wanted == "*")
-            return Found(methods, tuple(places), None)
+def match_route(segments: list[str]) -> RouteMatch | None:
+    context = None
+    if len(segments) > 2 and segments[0] == "contexts":
+        context, segments = segments[1], segments[2:]
+    for pattern, handlers in PATTERNS:
+        if len(pattern) == len(segments):
+            pairs = list(zip(pattern, segments, strict=True))
+            if all(expected in ("*", actual) for expected, actual in pairs):
+                return RouteMatch(
+                    handlers, tuple(actual for expected, actual in pairs if expected == "*"), context
+                )
     return None
-
-
-BY_LENGTH: dict[int, list[tuple[list[str], dict[str, Reading | Change]]]] = {}
-for _path, _methods in ROUTES.items():
-    _parts = _path.split("/") if _path else []
-    BY_LENGTH.setdefault(len(_parts), []).append((_parts, _methods))

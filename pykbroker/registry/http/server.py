@@ -1,31 +1,33 @@
-"""Connections of clients: a thread each, so that a schema that takes long holds up nobody but who has sent it.
+"""The registry's HTTP server. Each connection has its own thread, so a slow schema delays only the client that sent it.
 
-What has to be written goes to the registry that writes. It is asked with the same request and the same login, and its
-answer is the client's.
+A registry that is not the leader forwards a write request to the leader, with the same credentials, and relays the response.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+import socket
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from socket import SHUT_RDWR
 from ssl import SSLContext
+from string import punctuation
 from threading import Lock
 from typing import TYPE_CHECKING, Any, NamedTuple
-from urllib.parse import parse_qs, unquote, urlsplit
+from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.open_port import OpenPort
 from pykbroker.machine.web_server import HttpRefusal, WebHandler, WebServer
 from pykbroker.program_log import get_logger
-from pykbroker.registry.http.asked import Asked
-from pykbroker.registry.http.routes import TEXT, Change, route
-from pykbroker.registry.names import DEFAULT, context_named
-from pykbroker.registry.refusals import Refused, no_writer, not_forwarded
-from pykbroker.registry.shapes import DEEPEST, is_too_deep
-from pykbroker.registry.writing import NotTheWriter
+from pykbroker.registry.decisions.commands import Register
+from pykbroker.registry.decisions.registration import already_registered
+from pykbroker.registry.decisions.request_cache import request_cache
+from pykbroker.registry.http.request import RestRequest, parse_body
+from pykbroker.registry.http.routes import WriteHandler, match_route
+from pykbroker.registry.names import DEFAULT_CONTEXT, parse_context
+from pykbroker.registry.refusals import RegistryError, forwarding_failed, unknown_leader
+from pykbroker.registry.writing import NotLeader
 
 if TYPE_CHECKING:
     from pykbroker.registry.election import Identity
@@ -33,214 +35,230 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-FORWARDED = "X-Forward"
-"""A header, as Confluent's registry sets it: the request comes from another registry, and goes no further."""
-FORWARD_S = 10.0  # more than the registry that writes takes, unless it hangs
-ELECTION_S = 10.0
-PATIENCE_MS = 20_000
-AGAIN_S = 0.2
-SMALL_DIGITS = 5  # of the length of a body: less than 100,000 bytes
-MOST_LARGE_BODIES = 50
-LOADING_S = 30.0
-HANDSHAKE_S = 10.0
+RESPONSE_TYPES = (
+    "application/vnd.schemaregistry.v1+json",
+    "application/vnd.schemaregistry+json",
+    "application/json",
+)
+FORWARD_HEADER = "X-Forward"
+"""Marks a request that another registry has forwarded, as in Confluent's registry. It is not forwarded again."""
+FORWARD_TIMEOUT_S = 10.0  # Longer than the leader needs, unless it hangs.
+ELECTION_TIMEOUT_S = 10.0
+WRITE_TIMEOUT_MS = 20_000
+RETRY_BACKOFF_S = 0.2
+LOAD_TIMEOUT_S = 30.0
+MAX_SMALL_BODY_DIGITS = 5  # In Content-Length, so a small body has less than 100,000 bytes.
+MAX_LARGE_BODIES = 50
+MAX_BUFFERED_BYTES = 4 * 1024 * 1024
 
 
-class TextAnswer(NamedTuple):
-    text: str
+class RelayedResponse(NamedTuple):
+    status: int
+    data: bytes
+
+
+class LeaderUnreachable(Exception):
+    """The leader did not respond, and it is safe to send the request again."""
 
 
 class RegistryServer(WebServer):
-    """tls: None: in the clear. trusted: for asking other registries that speak TLS."""
-
     most_connections = 1000
     request_queue_size = 1000
 
     def __init__(self, registry: Registry, port: OpenPort) -> None:
         self.registry = registry
-        self._large: dict[
-            Any, None
-        ] = {}  # connections that send a large body, the first since the longest time
+        self._large_bodies: dict[Any, None] = {}  # The connections that are sending one, oldest first.
         self._lock = Lock()
-        super().__init__(port, Handler)
+        super().__init__(port, RegistryHandler)
 
     @contextmanager
-    def room_for_a_large_body(self, connection: Any) -> Iterator[None]:
-        """Few are read at once, or they would fill the memory. One more ends the one that has taken the longest."""
+    def reading_large_body(self, connection: Any) -> Iterator[None]:
+        """Limit the memory that partly received bodies take. At the limit, close the oldest of their connections."""
         with self._lock:
-            if len(self._large) >= MOST_LARGE_BODIES:
-                slowest = next(iter(self._large))
-                del self._large[slowest]
-                with suppress(OSError):
-                    slowest.shutdown(SHUT_RDWR)
-            self._large[connection] = None
+            if len(self._large_bodies) >= MAX_LARGE_BODIES:
+                oldest = next(iter(self._large_bodies))
+                del self._large_bodies[oldest]
+                with suppress(
+                    OSError
+                ):  # SSLSocket.shutdown would switch the other thread to plaintext first.
+                    socket.SocketType.shutdown(oldest, socket.SHUT_RDWR)
+            self._large_bodies[connection] = None
         try:
             yield
         finally:
             with self._lock:
-                self._large.pop(connection, None)
-
-    def finish_request(self, request: Any, client_address: Any) -> None:
-        """In the connection's thread, so that nobody waits for a handshake but this one."""
-        if self.registry.tls is None:
-            super().finish_request(request, client_address)
-            return
-        request.settimeout(HANDSHAKE_S)
-        with self.registry.tls.wrap_socket(request, server_side=True) as secured:
-            try:
-                super().finish_request(secured, client_address)
-            finally:
-                self.idle.pop(secured, None)
+                self._large_bodies.pop(connection, None)
 
 
-class Handler(WebHandler):
+class RegistryHandler(WebHandler):
     server: RegistryServer
-    json_types = (
-        "application/vnd.schemaregistry.v1+json",
-        "application/vnd.schemaregistry+json",
-        "application/json",
-        "application/octet-stream",
-    )
+    json_types = (*RESPONSE_TYPES, "application/octet-stream")
     with_body = ("POST", "PUT")
-    most_body_bytes = 2 * 1024 * 1024  # a schema of the greatest size, with a backslash before each quote
+    most_body_bytes = (
+        2 * 1024 * 1024
+    )  # A schema of the maximum size, with a backslash before every character.
 
     def do_GET(self) -> None:
         try:
-            status, result = 200, self._answer()
+            with request_cache():
+                status, response = 200, self._handle()
         except HttpRefusal as error:
-            status, result = error.status, {"error_code": error.status, "message": str(error)}
-        except Refused as error:
-            status, result = error.status, {"error_code": error.code, "message": str(error)}
+            status, response = error.status, {"error_code": error.status, "message": str(error)}
+        except RegistryError as error:
+            status, response = error.status, {"error_code": error.code, "message": str(error)}
+        except (ConnectionError, TimeoutError):  # The client stopped sending its body.
+            self.close_connection = True
+            return
         except Exception as error:
-            logger.exception("%s %.200s failed", self.command, self.path)
-            status, result = 500, {"error_code": 500, "message": f"a bug of the registry: {error!r:.500}"}
-        if isinstance(result, TextAnswer):
-            self.send_data(status, self.json_types[0], result.text.encode())
-        elif isinstance(result, Forwarded):
-            self.send_data(result.status, result.kind, result.data)
-        else:
-            self.send_json(status, result)
+            logger.exception("Unexpected error in %s %.200s", self.command, self.path)
+            status, response = 500, {"error_code": 500, "message": f"Internal server error: {error!r:.500}"}
+        self._respond(status, response)
 
     do_POST = do_PUT = do_DELETE = do_HEAD = do_GET
 
-    def json_body(self) -> Mapping[str, Any]:
-        """Raises: HttpRefusal."""
-        length = self.headers.get("Content-Length", "")
-        if "Transfer-Encoding" not in self.headers and len(length) <= SMALL_DIGITS:
-            return super().json_body()
-        with self.server.room_for_a_large_body(self.connection):
-            return super().json_body()
-
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         self.close_connection = True
-        said = message or "not HTTP as it is spoken here"
-        self.send_json(int(code), {"error_code": int(code), "message": said})
+        self.send_json(int(code), {"error_code": int(code), "message": message or "Malformed HTTP request"})
 
-    def send_response(self, code: int, message: str | None = None) -> None:
-        super().send_response(code, message)
-        if code == 401:
+    def _respond(self, status: int, response: Any) -> None:
+        if isinstance(response, RelayedResponse):
+            status, response = response
+        if response is None or status == 204:
+            self.send_response(204)
+            self.end_headers()
+            return
+        length, buffered = 0, []
+        for piece in encode(response):
+            length += len(piece)
+            if length <= MAX_BUFFERED_BYTES:
+                buffered.append(piece)
+        self.send_response(status)
+        self.send_header("Content-Type", negotiate(self.headers.get("Accept", "")))
+        self.send_header("Content-Length", str(length))
+        if status == 401:
             self.send_header("WWW-Authenticate", 'Basic realm="pykbroker"')
+        if self.close_connection:
+            self.send_header("Connection", "close")
+        self.end_headers()
+        if (
+            self.command != "HEAD"
+        ):  # A list of schemas can have a gigabyte, so it is encoded twice and not kept.
+            self.wfile.writelines([b"".join(buffered)] if length <= MAX_BUFFERED_BYTES else encode(response))
 
-    def _answer(self) -> Any:
-        """Raises: HttpRefusal, Refused."""
-        self.close_connection = True  # unless all of the request was read
+    def _read_body(self) -> bytes:
+        self.server.idle[self.connection] = True
+        length = self.headers.get("Content-Length", "")
+        if "Transfer-Encoding" not in self.headers and len(length) <= MAX_SMALL_BODY_DIGITS:
+            data = self._body()
+        else:
+            with self.server.reading_large_body(self.connection):
+                data = self._body()
+        self.server.idle.pop(self.connection, None)
+        if self.command not in self.with_body:
+            return b""
+        if "Content-Type" in self.headers and self.headers.get_content_type() not in self.json_types:
+            raise HttpRefusal(415, f"Unsupported media type; send Content-Type: {RESPONSE_TYPES[0]}")
+        return data
+
+    def _handle(self) -> Any:
+        self.close_connection = True  # Until the whole request has been read.
         if "Origin" in self.headers:
-            raise HttpRefusal(403, "web pages are not served; ask from a program")
+            raise HttpRefusal(403, "Requests from web pages (with an Origin header) are not allowed")
         registry = self.server.registry
         registry.check_login(self.headers.get("Authorization"))
-        body = self.json_body()
+        data = self._read_body()
         self.close_connection = self.headers.get("Connection", "").lower() == "close"
-        check_text(body)
         try:
             url = urlsplit(self.path)
-            places = [unquote(part, errors="strict") for part in url.path.split("/") if part]
+            segments = [unquote(segment, errors="strict") for segment in url.path.split("/") if segment]
             query = parse_qs(url.query, keep_blank_values=True, max_num_fields=100, errors="strict")
         except ValueError as error:
-            raise HttpRefusal(400, f"the address cannot be read; it is UTF-8 with %XX: {error}") from None
-        found = route(places)
-        if found is None:
-            raise HttpRefusal(404, f"there is no path {url.path[:200]}")
-        answerer = found.methods.get("GET" if self.command == "HEAD" else self.command)
-        if answerer is None:
-            raise HttpRefusal(405, f"this path takes {', '.join(found.methods)}")
+            raise HttpRefusal(400, f"Invalid URL; it must be percent-encoded UTF-8: {error}") from None
+        route = match_route(segments)
+        if route is None:
+            raise HttpRefusal(404, f"Unknown path {url.path[:200]}")
+        handler = route.handlers.get("GET" if self.command == "HEAD" else self.command)
+        if handler is None:
+            raise HttpRefusal(405, f"Method not allowed; this path supports {', '.join(route.handlers)}")
+        body = parse_body(data)
         registry.meet(self.command, url.path)
         try:
-            context = DEFAULT if found.context is None else context_named(found.context)
+            context = DEFAULT_CONTEXT if route.context is None else parse_context(route.context)
         except ValueError as error:
             raise HttpRefusal(400, str(error)) from None
-        parts = registry.ready(LOADING_S)
-        asked = Asked(parts.follower.subjects, found.places, context, query, body)
-        if isinstance(answerer, Change):
-            return self._change(answerer, asked, parts)
-        result = answerer(asked)
-        return TextAnswer(result) if answerer in TEXT else result
+        parts = registry.ready(LOAD_TIMEOUT_S)
+        request = RestRequest(
+            parts.follower.subjects, route.path_params, context, query, body, registry.cluster_ids
+        )
+        return (
+            self._write(handler, request, data, parts)
+            if isinstance(handler, WriteHandler)
+            else handler(request)
+        )
 
-    def _change(self, change: Change, asked: Asked, parts: Parts) -> Any:
-        """Raises: Refused."""
-        known = None if change.known is None else change.known(asked)
-        if known is not None:
-            return known
+    def _write(self, handler: WriteHandler, request: RestRequest, data: bytes, parts: Parts) -> Any:
+        command = handler.command(request)
+        if isinstance(command, Register) and (existing := already_registered(request.subjects, command)):
+            return handler.response(request, existing)
         clock = SystemClock()
-        until_ms = clock.monotonic_ms() + PATIENCE_MS
+        deadline_ms = clock.monotonic_ms() + WRITE_TIMEOUT_MS
         while True:
-            parts.election.wait(ELECTION_S)
-            writer = parts.election.writer
+            parts.election.wait(ELECTION_TIMEOUT_S)
+            leader = parts.election.writer
             try:
                 if parts.election.is_mine:
-                    return change.tell(asked, parts.writer.change(change.command(asked)))
-                if writer is None or FORWARDED in self.headers:
-                    raise no_writer()
-                return self._forwarded(writer, asked.body, may_repeat=change.known is not None)
-            except (NotTheWriter, NotReached) as error:  # another one is about to take its place
-                if clock.monotonic_ms() > until_ms:
-                    raise no_writer() from error
-                parts.follower.rest(AGAIN_S)
+                    return handler.response(request, parts.writer.execute(command))
+                if leader is None or FORWARD_HEADER in self.headers:
+                    raise unknown_leader()
+                return self._forward(leader, data, is_idempotent=isinstance(command, Register))
+            except (NotLeader, LeaderUnreachable) as error:  # Another registry is about to become the leader.
+                if clock.monotonic_ms() > deadline_ms:
+                    raise unknown_leader() from error
+                parts.follower.rest(RETRY_BACKOFF_S)
 
-    def _forwarded(self, writer: Identity, body: Any, may_repeat: bool) -> Forwarded:
-        """may_repeat: it does no harm if this was done, and is asked again. Raises: Refused, NotReached."""
-        headers = {"Content-Type": self.json_types[0], FORWARDED: "true"}
+    def _forward(self, leader: Identity, data: bytes, is_idempotent: bool) -> RelayedResponse:
+        headers = {"Content-Type": RESPONSE_TYPES[0], FORWARD_HEADER: "true"}
         if "Authorization" in self.headers:
             headers["Authorization"] = self.headers["Authorization"]
-        data = json.dumps(body).encode() if self.command in self.with_body else None
-        connection = connection_to(writer, self.server.registry.trusted)
-        has_sent = False
+        connection = connect_to(leader, self.server.registry.trusted)
+        may_have_arrived = False
         try:
             connection.connect()
-            has_sent = True
-            connection.request(self.command, self.path, data, headers)
-            answer = connection.getresponse()
-            kind = answer.getheader("Content-Type", self.json_types[0])
-            return Forwarded(answer.status, kind, answer.read())
+            may_have_arrived = True
+            connection.request(self.command, quote(self.path, safe=punctuation), data or None, headers)
+            response = connection.getresponse()
+            return RelayedResponse(response.status, response.read())
         except (OSError, HTTPException) as error:
-            if may_repeat or not has_sent:
-                raise NotReached from error
-            raise not_forwarded(writer.url, str(error) or type(error).__name__) from None
+            if is_idempotent or not may_have_arrived:
+                raise LeaderUnreachable from error
+            raise forwarding_failed(leader.url, str(error) or type(error).__name__) from None
         finally:
             connection.close()
 
 
-class NotReached(Exception):
-    """The registry that writes gives no answer."""
+def connect_to(leader: Identity, tls: SSLContext | None) -> HTTPConnection:
+    if leader.scheme == "https":
+        return HTTPSConnection(leader.host, leader.port, timeout=FORWARD_TIMEOUT_S, context=tls)
+    return HTTPConnection(leader.host, leader.port, timeout=FORWARD_TIMEOUT_S)
 
 
-class Forwarded(NamedTuple):
-    """What the registry that writes has answered. kind: its Content-Type."""
-
-    status: int
-    kind: str
-    data: bytes
-
-
-def connection_to(writer: Identity, trusted: SSLContext | None) -> HTTPConnection:
-    if writer.scheme == "https":
-        return HTTPSConnection(writer.host, writer.port, timeout=FORWARD_S, context=trusted)
-    return HTTPConnection(writer.host, writer.port, timeout=FORWARD_S)
+def encode(response: Any) -> Iterator[bytes]:
+    """Yield a response body. A list of objects is encoded one at a time, because the JSON encoder holds the GIL."""
+    if isinstance(response, bytes | str):
+        yield response if isinstance(response, bytes) else response.encode(errors="replace")
+    elif isinstance(response, list) and response and isinstance(response[0], dict):
+        for index, item in enumerate(response):
+            yield (b", " if index else b"[") + json.dumps(item).encode()
+        yield b"]\n"
+    else:
+        yield json.dumps(response).encode() + b"\n"
 
 
-def check_text(body: Any) -> None:
-    """JSON can spell half a character, which no record can hold. Raises: HttpRefusal."""
-    if is_too_deep(body):
-        raise HttpRefusal(400, f"the body has more than {DEEPEST} objects or lists in each other")
-    try:
-        json.dumps(body, ensure_ascii=False).encode()
-    except UnicodeEncodeError:
-        raise HttpRefusal(400, "the body has half of a character, as \\ud800 is") from None
+def negotiate(accept: str) -> str:
+    """Return the response type that an Accept header prefers, or the default type if it names none of them."""
+    weights = {}
+    for entry in accept.lower().replace(" ", "").split(","):
+        media_type, _, parameters = entry.partition(";")
+        with suppress(ValueError):
+            weights[media_type] = float(parameters.partition("q=")[2].partition(";")[0] or 1)
+    return max(RESPONSE_TYPES, key=lambda media_type: weights.get(media_type, 0))

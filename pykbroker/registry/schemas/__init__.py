@@ -1,7 +1,7 @@
-"""Schemas of the registry: text in, answers out. Nothing here reads or writes, and no reference is ever fetched.
+"""Parse and compare Avro, JSON Schema and Protobuf schemas. This package does no I/O and never fetches a reference.
 
-A type's library is imported with its first schema. Parsing and comparing may take a good part of a second for a schema of
-the greatest size, so an event loop leaves both to a thread.
+The library for a schema type is imported with the first schema of that type. Parsing or comparing a schema of the maximum
+size can take seconds, so an event loop must do both in a worker thread.
 """
 
 from __future__ import annotations
@@ -13,37 +13,38 @@ from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Re
 __all__ = ["TYPES", "Incompatibility", "InvalidSchema", "Reference", "Schema", "parse"]
 
 TYPES = ("AVRO", "JSON", "PROTOBUF")
-MOST_CHARACTERS = 1024 * 1024
-"""A topic takes no larger record unless it is told to."""
-MOST_STORED = 4 * MOST_CHARACTERS
-"""Of a schema that is in the registry: its text there may be longer than the one that came."""
+MAX_LENGTH = 1024 * 1024
+"""The length limit of a new schema. By default, a topic accepts no larger record."""
+MAX_STORED_LENGTH = 4 * MAX_LENGTH
+"""The length limit of a stored schema, whose canonical text can be longer than the text that the client sent."""
 
 
 def parse(
     schema_type: str, text: str, references: Sequence[Reference] = (), is_stored: bool = False
 ) -> Schema:
-    """references: in the order of the request. is_stored: it is in the registry already, and is not refused for what only a
-    new schema has to have right, such as the defaults of its fields.
+    """Parse a schema.
 
-    Raises: InvalidSchema.
+    Args:
+        references: The resolved references, in the order of the request.
+        is_stored: Skip the validation that only a new schema must pass, such as that of Avro defaults. This is for
+            schemas that are already in a registry or are being imported.
+
+    Raises:
+        InvalidSchema
     """
-    most = MOST_STORED if is_stored else MOST_CHARACTERS
-    if len(text) > most:
-        raise InvalidSchema(f"the schema has {len(text)} characters, and {most} are the most")
+    limit = MAX_STORED_LENGTH if is_stored else MAX_LENGTH
+    if len(text) > limit:
+        raise InvalidSchema(f"the schema has {len(text)} characters; the limit is {limit}")
     try:
-        schema = of_type(schema_type)(text, references, is_stored)
-        schema.text.encode()
+        return parser_for(schema_type)(text, references, is_stored)
     except RecursionError:
         raise InvalidSchema("the schema is nested too deeply") from None
     except UnicodeEncodeError:
-        raise InvalidSchema(
-            "the schema has half a character: an escape that needs another one behind it"
-        ) from None
-    return schema
+        raise InvalidSchema("the schema contains an unpaired surrogate, such as \\ud800") from None
 
 
-def of_type(schema_type: str) -> Callable[[str, Sequence[Reference], bool], Schema]:
-    """Raises: InvalidSchema."""
+def parser_for(schema_type: str) -> Callable[[str, Sequence[Reference], bool], Schema]:
+    """Import the parser for a schema type. Raise InvalidSchema if the type is unknown or its library is missing."""
     try:
         match schema_type:
             case "AVRO":
@@ -61,6 +62,6 @@ def of_type(schema_type: str) -> Callable[[str, Sequence[Reference], bool], Sche
     except ImportError as error:
         from pykbroker.machine.installing import to_add_extra
 
-        what = f"schemas of the type {schema_type} need {error.name}, which is not installed"
-        raise InvalidSchema(f"{what}; `{to_add_extra('registry')}` brings it") from None
-    raise InvalidSchema(f"{schema_type!r} is no type of schema; there are {', '.join(TYPES)}")
+        cause = f"schemas of the type {schema_type} need {error.name}, which is not installed"
+        raise InvalidSchema(f"{cause}; run `{to_add_extra('registry')}`") from None
+    raise InvalidSchema(f"unknown schema type {schema_type!r:.100}; use one of {', '.join(TYPES)}")

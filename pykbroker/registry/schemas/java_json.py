@@ -1,7 +1,7 @@
-"""JSON in one line, letter for letter as Java's Jackson writes it.
+"""Parse JSON, and serialize it on one line exactly as Java's Jackson library does.
 
-Registries compare schemas as texts. One of Confluent's that goes on with our topic, and ours that goes on with its, have to
-come to the same text, or the same schema would get a second id.
+Registries compare schemas as text. When pykbroker and Confluent Schema Registry use the same `_schemas` topic, both must
+produce the same text, or one schema gets two IDs.
 """
 
 from __future__ import annotations
@@ -9,81 +9,102 @@ from __future__ import annotations
 import json
 import math
 import re
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from pykbroker.registry.schemas.schema import InvalidSchema
 from pykbroker.text.json_text import json_of
 
 Json = Any
-DEEPEST = 200
-"""So many objects and arrays may stand in each other: what walks through them needs up to four calls for each."""
-ESCAPE = re.compile(r"\\u00[01][0-9a-f]")
+MAX_DEPTH = 200
+"""The nesting limit of a new schema. Code that walks a schema needs up to four stack frames per level."""
+CONTROL_ESCAPE = re.compile(r"\\\\|\\u00[01][0-9a-f]")
+STRING_OR_COMMENT = re.compile(r'"(?:[^"\\]++|\\.)*+"?|//[^\n]*|/\*.*?(?:\*/|\Z)', re.DOTALL)
+"""Strings are matched too, so that a comment marker inside a string is left alone."""
+encode_scalar = json.JSONEncoder(ensure_ascii=False).encode
 
 
-COMMENT = re.compile(r'"(?:[^"\\]|\\.)*"?|//[^\n]*|/\*.*?(?:\*/|\Z)', re.DOTALL)
-"""Or a text, in which none begins."""
+def loads(text: str, *, allow_comments: bool = False, exact_numbers: bool = False) -> Json:
+    """Parse the text of a schema.
 
+    Args:
+        allow_comments: Skip Java-style comments.
+        exact_numbers: Return fractions as Decimal, so that 1.10 keeps its digits.
 
-def read(text: str, *, has_comments: bool = False, is_exact: bool = False) -> Json:
-    """has_comments: it may have those of Java. is_exact: 1.10 stays as it is, as a Decimal. Raises: InvalidSchema."""
-    if has_comments and "/" in text:
-        text = COMMENT.sub(
-            lambda found: found[0] if found[0][0] == '"' else "\n" * found[0].count("\n"), text
+    Raises:
+        InvalidSchema: The text is not valid JSON.
+    """
+    if allow_comments and "/" in text:
+        text = STRING_OR_COMMENT.sub(
+            lambda match: match[0] if match[0][0] == '"' else "\n" * match[0].count("\n"), text
         )
     try:
-        value = json_of(text, parse_float=Decimal if is_exact else None)
+        return json_of(text, parse_float=parse_decimal if exact_numbers else None)
     except ValueError as error:
-        raise InvalidSchema(f"the schema is no JSON: {error}") from None
-    level, deep = [value], 0
-    while level := [inner for each in level for inner in inside(each)]:
-        deep += 1
-        if deep > DEEPEST:
-            raise InvalidSchema(f"the schema is nested too deeply: {DEEPEST} levels are the most")
-    return value
+        raise InvalidSchema(f"the schema is not valid JSON: {error}") from None
 
 
-def inside(value: Json) -> list[Json]:
+def parse_decimal(text: str) -> Decimal:
+    try:
+        return Decimal(text)
+    except InvalidOperation:
+        raise ValueError(f"the exponent of {text:.50} is out of range") from None
+
+
+def check_depth(value: Json) -> None:
+    """Raise InvalidSchema if objects and arrays are nested more than MAX_DEPTH levels deep."""
+    level, depth = [value], 0
+    while level := [child for parent in level for child in children(parent)]:
+        depth += 1
+        if depth > MAX_DEPTH:
+            raise InvalidSchema(f"the schema is nested too deeply: the limit is {MAX_DEPTH} levels")
+
+
+def children(value: Json) -> list[Json]:
     if isinstance(value, dict):
         return list(value.values())
     return value if isinstance(value, list) else []
 
 
-def in_order(value: Json) -> Json:
-    """With the names of its objects sorted."""
-    if isinstance(value, dict):
-        return {name: in_order(value[name]) for name in sorted(value)}
-    return [in_order(each) for each in value] if isinstance(value, list) else value
+def utf16_order(text: str) -> bytes:
+    """Sort key for Java's string order, which differs from Python's for characters above U+FFFF."""
+    return text.encode("utf-16-be", "surrogatepass")
 
 
-def written(value: Json) -> str:
+def sort_keys(value: Json) -> Json:
+    """Return a copy in which the keys of every object are sorted."""
     if isinstance(value, dict):
-        return "{" + ",".join(f"{written(name)}:{written(each)}" for name, each in value.items()) + "}"
+        return {name: sort_keys(value[name]) for name in sorted(value, key=utf16_order)}
+    return [sort_keys(item) for item in value] if isinstance(value, list) else value
+
+
+def dumps(value: Json) -> str:
+    if isinstance(value, dict):
+        return "{" + ",".join([f"{dumps(name)}:{dumps(item)}" for name, item in value.items()]) + "}"
     if isinstance(value, list | tuple):
-        return "[" + ",".join(map(written, value)) + "]"
+        return "[" + ",".join([dumps(item) for item in value]) + "]"
     if isinstance(value, float):
-        return written_float(value)
+        return format_double(value)
     if isinstance(value, Decimal):
         return str(value)
-    text = json.dumps(value, ensure_ascii=False)
-    return ESCAPE.sub(lambda found: "\\u" + found[0][2:].upper(), text) if "\\u" in text else text
+    text = encode_scalar(value)
+    if "\\u" not in text:
+        return text
+    return CONTROL_ESCAPE.sub(lambda match: match[0][:2] + match[0][2:].upper(), text)
 
 
-def written_float(value: float) -> str:
-    """As Java's Double.toString, whose exponent begins at ten millions."""
+def legacy_texts(text: str) -> list[str]:
+    """Return the text as commit 0354a9da stored it, if that differs. It also upper-cased after an escaped backslash."""
+    legacy = re.sub(r"(?<=\\u00[01])[a-f]", lambda match: match[0].upper(), text)
+    return [] if legacy == text else [legacy]
+
+
+def format_double(value: float) -> str:
+    """Format a number as Java's Double.toString does: with an exponent below 0.001 and from ten million."""
     if not math.isfinite(value):
         return {"inf": '"Infinity"', "-inf": '"-Infinity"'}.get(str(value), '"NaN"')
-    sign, digits, exponent = parts_of(value)
     if value == 0 or 1e-3 <= abs(value) < 1e7:
-        text = f"{value:f}" if "e" in repr(value) else repr(value)
-        return text
-    return f"{sign}{digits[0]}.{digits[1:] or '0'}E{exponent}"
-
-
-def parts_of(value: float) -> tuple[str, str, int]:
-    """Sign, the fewest digits that tell it from its neighbours, and the exponent of the first."""
-    mantissa, _, exponent = f"{abs(value)!r}".partition("e")
-    whole, _, rest = mantissa.partition(".")
-    digits = (whole + rest).lstrip("0")
-    first = len(whole) - 1 if whole.strip("0") else -(len(rest) - len(rest.lstrip("0")) + 1)
-    return "-" if value < 0 else "", digits.rstrip("0") or "0", first + int(exponent or 0)
+        return repr(value)
+    shortest = Decimal(repr(value))
+    digits = "".join(map(str, shortest.as_tuple().digits)).rstrip("0")
+    return f"{'-' if value < 0 else ''}{digits[0]}.{digits[1:] or '0'}E{shortest.adjusted()}"

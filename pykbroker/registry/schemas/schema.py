@@ -1,22 +1,29 @@
-"""What every type of schema answers, and the words for it."""
+"""The interface that Avro, JSON Schema and Protobuf schemas share."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import ClassVar, NamedTuple
+
+from pykbroker.errors import shortened
+
+MAX_DETAIL_LENGTH = 2000
+"""In characters, for a path or a detail in a message. One long name can appear in a thousand messages."""
 
 
 class InvalidSchema(Exception):
-    """Its text says what is wrong, and where."""
+    """A schema cannot be parsed or used. The message says what is wrong and where."""
 
 
 class Incompatibility(NamedTuple):
-    """One reason why a reader cannot read what a writer has written, as Confluent's registry names it.
+    """One reason why a reader schema cannot read data that was written with a writer schema.
 
-    type: its name there, such as READER_FIELD_MISSING_DEFAULT_VALUE. description: a sentence with the places {reader} and
-    {writer}. path: where, in the schema of the reader or, for what only the writer has, in that one. detail: the name or
-    value that it is about.
+    Attributes:
+        type: Confluent's name for the reason, such as READER_FIELD_MISSING_DEFAULT_VALUE.
+        description: A sentence with the placeholders {reader} and {writer}.
+        path: The location in the reader schema, or in the writer schema for something that only the writer has.
+        detail: The name or value concerned.
     """
 
     type: str
@@ -25,43 +32,50 @@ class Incompatibility(NamedTuple):
     detail: str = ""
 
     def message(self, reader: str, writer: str) -> str:
-        """One entry of `messages` in an answer. reader, writer: "new" and "old", or the other way round."""
-        # A name in it may have braces, so this is no format string.
+        """Format one entry of `messages` in a response. One of `reader` and `writer` is "new" and the other "old"."""
+        # A name in the description can contain braces, so str.format cannot be used.
         text = self.description.replace("{reader}", reader).replace("{writer}", writer)
-        more = f", additionalInfo:'{self.detail}'" if self.detail else ""
-        return f"{{errorType:'{self.type}', description:'{text} (path {self.path})'{more}}}"
+        path = shortened(self.path, MAX_DETAIL_LENGTH)
+        info = f", additionalInfo:'{shortened(self.detail, MAX_DETAIL_LENGTH)}'" if self.detail else ""
+        return f"{{errorType:'{self.type}', description:'{text} (path {path})'{info}}}"
 
 
 class Reference(NamedTuple):
-    """name: by which the schema that refers calls it: a full name in Avro, an URL in JSON Schema, a file in Protobuf."""
+    """A resolved schema reference. `name` is a full type name in Avro, a URL in JSON Schema and a file in Protobuf."""
 
     name: str
     schema: Schema
 
 
 def with_inner(references: Iterable[Reference]) -> Iterator[Reference]:
-    """Those, then what they refer to in turn. Each comes once: ten schemas that refer to each other twice have 1024 ways."""
-    found = list(dict.fromkeys(references))
-    seen = set(found)
-    for each in found:  # it grows meanwhile
-        yield each
-        new = [inner for inner in each.schema.references if inner not in seen]
-        found += new
+    """Yield the references and their transitive references, breadth first.
+
+    Each is yielded once: a chain of ten schemas that each refer to the next twice already has 1,024 paths.
+    """
+    queue = list(dict.fromkeys(references))
+    seen = set(queue)
+    for reference in queue:  # The list grows during the loop.
+        yield reference
+        new = [inner for inner in reference.schema.references if inner not in seen]
+        queue += new
         seen.update(new)
 
 
 class Schema(ABC):
-    """A schema that has been parsed. It never changes."""
+    """An immutable parsed schema (Confluent's ParsedSchema).
+
+    Attributes:
+        text: The canonical text, which the registry stores, compares and returns.
+        characters: The length of the text and of all referenced texts, as an estimate of memory use.
+    """
 
     type: ClassVar[str]
     """AVRO, JSON or PROTOBUF."""
 
     def __init__(self, text: str, references: Sequence[Reference]) -> None:
         self.text = text
-        """As a registry stores it, compares it and gives it back."""
         self.references = tuple(references)
-        self.characters: int = len(text) + sum(each.schema.characters for each in references)
-        """Of all that it holds in memory."""
+        self.characters: int = len(text) + sum(reference.schema.characters for reference in references)
 
     @property
     @abstractmethod
@@ -70,27 +84,54 @@ class Schema(ABC):
 
     @property
     def whole(self) -> str:
-        """The text with what it refers to put in its place, where a type of schema allows that."""
+        """The text for `format=resolved`. Avro inlines the referenced types."""
         return self.text
 
     @property
     def serialized(self) -> str:
-        """What clients get who ask for `format=serialized`: of Protobuf the descriptor in base64."""
+        """The text for `format=serialized`. Protobuf returns its file descriptor in base64."""
         return self.text
 
-    def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
-        """Why a reader with this schema cannot read what was written with the other one; empty if it can."""
+    @property
+    def without_extensions(self) -> str:
+        """The text for `format=ignore_extensions`. Protobuf omits extensions and custom options."""
+        return self.text
+
+    @property
+    def field_names(self) -> Collection[str]:
+        """The names of the top-level fields, which `validateFields` checks against the reserved names."""
+        return ()
+
+    @property
+    def identity(self) -> str:
+        """A text that is equal for schemas that count as the same version of a subject (Confluent's `equivalent`)."""
+        return self.text
+
+    def equivalent_texts(self, *, normalize: bool, for_lookup: bool) -> Collection[str]:
+        """Return other values of `identity` under which an earlier release or another registry stored the same input.
+
+        `for_lookup` is set for POST /subjects/S, and not for a registration.
+        """
+        return ()
+
+    def incompatibilities(self, writer: Schema, *, is_lenient: bool = False) -> list[Incompatibility]:
+        """Return the reasons why this schema cannot read data that was written with `writer`.
+
+        `is_lenient` selects `compatibilityPolicy=LENIENT`, which affects only JSON Schema.
+        """
         if writer.type != self.type:
-            what = "The {reader} schema is of another type than the {writer} schema"
-            return [
-                Incompatibility("SCHEMA_TYPE_CHANGED", what, "/", f"{self.type} instead of {writer.type}")
-            ]
+            description = "The {reader} schema has a different schema type than the {writer} schema"
+            detail = f"{self.type} instead of {writer.type}"
+            return [Incompatibility("SCHEMA_TYPE_CHANGED", description, "/", detail)]
         try:
-            return self._incompatibilities(writer)
+            return self._lenient_incompatibilities(writer) if is_lenient else self._incompatibilities(writer)
         except RecursionError:
-            what = "The {reader} schema or the {writer} schema is nested too deeply to be compared"
-            return [Incompatibility("NESTED_TOO_DEEPLY", what, "/")]
+            description = "The {reader} schema or the {writer} schema is nested too deeply to be compared"
+            return [Incompatibility("NESTED_TOO_DEEPLY", description, "/")]
 
     @abstractmethod
     def _incompatibilities(self, writer: Schema) -> list[Incompatibility]:
-        """writer: of the same type."""
+        """Compare with a writer schema of the same schema type."""
+
+    def _lenient_incompatibilities(self, writer: Schema) -> list[Incompatibility]:
+        return self._incompatibilities(writer)

@@ -1,6 +1,6 @@
-"""What Java's library of Avro says: the text of a schema as stored, and why one cannot read what another has written.
+"""Compare canonical texts and incompatibilities with those of Apache Avro's Java library.
 
-PAIRS=10000 asks about so many random pairs. Skipped, with the reason, where Java or the jars are missing.
+PAIRS=10000 sets the number of random pairs. The test is skipped if Java or the jars are missing.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ PRIMITIVES = ("null", "boolean", "int", "long", "float", "double", "bytes", "str
 NAMES = ("A", "B", "one.A", "one.B", "two.A", "two.C")
 FIELDS = ("a", "b", "c", "d")
 SYMBOLS = ("X", "Y", "Z")
-ODD = [
+EDGE_CASES = [
     '{"type": {"type": "string"}}',
     '{"type": "record", "name": "A", "fields": [{"name": "a", "type": {"type": "A"}}]}',
     '{"type": "record", "name": "A", "fields": [{"name": "a", "type": "int"}]} x',
@@ -51,78 +51,78 @@ ODD = [
 ]
 
 
-class Maker:
-    """Makes schemas that are mostly valid, and often alike."""
+class SchemaGenerator:
+    """Generate schemas that are mostly valid and often similar."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
 
     def schema(self) -> Any:
         self._declared: list[str] = []
         return self._type(0)
 
     def _type(self, depth: int) -> Any:
-        chance = self._chance
-        kind = chance.choice(
+        rng = self._rng
+        kind = rng.choice(
             ("primitive",) * 3 + ("record", "record", "union", "array", "map", "enum", "fixed", "known")
         )
         if kind == "known" and self._declared:
-            return chance.choice(self._declared)
+            return rng.choice(self._declared)
         if kind in ("primitive", "known") or depth > 4:
-            return chance.choice(PRIMITIVES)
+            return rng.choice(PRIMITIVES)
         if kind == "array":
             return {"type": "array", "items": self._type(depth + 1)}
         if kind == "map":
             return {"type": "map", "values": self._type(depth + 1)}
         if kind == "union":
-            branches = [self._type(depth + 1) for _ in range(chance.randint(1, 4))]
+            branches = [self._type(depth + 1) for _ in range(rng.randint(1, 4))]
             flat = [each for each in branches if not isinstance(each, list)]
             return [
-                each for number, each in enumerate(flat) if called(each) not in map(called, flat[:number])
+                each for number, each in enumerate(flat) if name_of(each) not in map(name_of, flat[:number])
             ]
-        name = chance.choice(NAMES)
+        name = rng.choice(NAMES)
         if name in self._declared:
             return name
         self._declared.append(name)
-        made: dict[str, Any] = {"type": kind, "name": name}
-        if chance.random() < 0.2:
-            made["aliases"] = chance.sample(NAMES, 2)
+        declaration: dict[str, Any] = {"type": kind, "name": name}
+        if rng.random() < 0.2:
+            declaration["aliases"] = rng.sample(NAMES, 2)
         if kind == "fixed":
-            return made | {"size": chance.randint(1, 2)}
+            return declaration | {"size": rng.randint(1, 2)}
         if kind == "enum":
-            made["symbols"] = chance.sample(SYMBOLS, chance.randint(1, 3))
-            return made | ({"default": made["symbols"][0]} if chance.random() < 0.3 else {})
-        return made | {
-            "fields": [self._field(each, depth) for each in chance.sample(FIELDS, chance.randint(0, 4))]
+            declaration["symbols"] = rng.sample(SYMBOLS, rng.randint(1, 3))
+            return declaration | ({"default": declaration["symbols"][0]} if rng.random() < 0.3 else {})
+        return declaration | {
+            "fields": [self._field(each, depth) for each in rng.sample(FIELDS, rng.randint(0, 4))]
         }
 
     def _field(self, name: str, depth: int) -> Any:
-        made = {"name": name, "type": self._type(depth + 1)}
-        if self._chance.random() < 0.5 and (default := default_of(made["type"])) is not None:
-            made["default"] = default
-        if self._chance.random() < 0.1:
-            made["aliases"] = [self._chance.choice(("x", "y"))]
-        return made
+        declaration = {"name": name, "type": self._type(depth + 1)}
+        if self._rng.random() < 0.5 and (default := default_of(declaration["type"])) is not None:
+            declaration["default"] = default
+        if self._rng.random() < 0.1:
+            declaration["aliases"] = [self._rng.choice(("x", "y"))]
+        return declaration
 
-    def changed(self, value: Any) -> Any:
-        """The same with some parts of another one."""
-        if self._chance.random() < 0.08:
+    def mutate(self, value: Any) -> Any:
+        """Return a copy with some random parts replaced."""
+        if self._rng.random() < 0.08:
             return self._type(3)
         if isinstance(value, dict):
             return {
-                name: self.changed(each) if name in ("fields", "items", "values") else each
+                name: self.mutate(each) if name in ("fields", "items", "values") else each
                 for name, each in value.items()
             }
         if isinstance(value, list) and all(isinstance(each, dict) and "name" in each for each in value):
             return [
-                each | {"type": self.changed(each["type"])} if "symbols" not in each else each
+                each | {"type": self.mutate(each["type"])} if "symbols" not in each else each
                 for each in value
-                if self._chance.random() > 0.1
+                if self._rng.random() > 0.1
             ]
         return value
 
 
-def called(kind: Any) -> Any:
+def name_of(kind: Any) -> Any:
     return kind if isinstance(kind, str) else kind.get("name", kind["type"])
 
 
@@ -134,20 +134,20 @@ def default_of(kind: Any) -> Any:
     )
 
 
-def java(questions: list[list[str]]) -> list[Any]:
+def java_results(cases: list[list[str]]) -> list[Any]:
     try:
         command = ["java", *QUICK_START, "-cp", f"{jars('avro-1.12.1')}/*", str(PROGRAM)]
     except Unavailable as reason:
         pytest.skip(str(reason))
-    text = "".join(json.dumps(each) + "\n" for each in questions)
-    done = subprocess.run(command, input=text.encode(), capture_output=True, timeout=250, check=False)
-    assert done.returncode == 0, done.stderr.decode()
-    return [json.loads(line) for line in done.stdout.splitlines()]
+    text = "".join(json.dumps(each) + "\n" for each in cases)
+    process = subprocess.run(command, input=text.encode(), capture_output=True, timeout=250, check=False)
+    assert process.returncode == 0, process.stderr.decode()
+    return [json.loads(line) for line in process.stdout.splitlines()]
 
 
-def ours(question: list[str]) -> Any:
+def our_result(case: list[str]) -> Any:
     try:
-        reader, *writers = (parse("AVRO", text) for text in question)
+        reader, *writers = (parse("AVRO", text) for text in case)
     except InvalidSchema as error:
         return {"error": str(error)}
     if not writers:
@@ -155,21 +155,21 @@ def ours(question: list[str]) -> Any:
     return [[each.type, each.path, each.detail] for each in reader.incompatibilities(writers[0])]
 
 
-def test_texts_and_reasons_are_those_of_the_library() -> None:
-    maker = Maker(random.Random(1))
-    questions = [[text] for text in ODD]
+def test_texts_and_incompatibilities_match_the_java_library() -> None:
+    generator = SchemaGenerator(random.Random(1))
+    cases = [[text] for text in EDGE_CASES]
     for number in range(PAIRS):
-        reader = maker.schema()
-        writer = maker.changed(reader) if number % 4 else maker.schema()
-        questions += [[json.dumps(reader)], [json.dumps(reader), json.dumps(writer)]]
+        reader = generator.schema()
+        writer = generator.mutate(reader) if number % 4 else generator.schema()
+        cases += [[json.dumps(reader)], [json.dumps(reader), json.dumps(writer)]]
     valid = compatible = 0
-    for question, theirs in zip(questions, java(questions), strict=True):
-        found = ours(question)
-        if isinstance(theirs, dict):
-            assert isinstance(found, dict), (question, theirs)
+    for case, expected in zip(cases, java_results(cases), strict=True):
+        found = our_result(case)
+        if isinstance(expected, dict):
+            assert isinstance(found, dict), (case, expected)
         else:
-            assert found == theirs, question
-            valid += len(question) == 2
+            assert found == expected, case
+            valid += len(case) == 2
             compatible += found == []
     assert valid > PAIRS * 0.8
     assert PAIRS * 0.1 < compatible < PAIRS * 0.9

@@ -1,32 +1,37 @@
-"""JSON Schema: the rules by which one that reads takes what another one has let through, one example a rule."""
+"""JSON Schema: which schemas are accepted, and one example for each compatibility rule."""
 
 from __future__ import annotations
 
 import json
+import random
 import re
 import sys
+from itertools import permutations
 from typing import Any
 
 import pytest
 
 from pykbroker.registry.schemas import InvalidSchema, Reference, parse
+from pykbroker.registry.schemas.json_schema.matching import covers_smaller_side
+from pykbroker.registry.schemas.json_schema.schema import JsonSchema
+from pykbroker.registry.schemas.json_schema.validators import matches, refusal
 
-NEW_DRAFT = "https://json-schema.org/draft/2020-12/schema"
+DRAFT_2020 = "https://json-schema.org/draft/2020-12/schema"
 CLOSED = {"additionalProperties": False}
-TEXT, NUMBER, INTEGER = {"type": "string"}, {"type": "number"}, {"type": "integer"}
+STRING, NUMBER, INTEGER = {"type": "string"}, {"type": "number"}, {"type": "integer"}
 
 
-def named(**properties: Any) -> dict[str, Any]:
+def with_properties(**properties: Any) -> dict[str, Any]:
     return {"type": "object", "properties": properties}
 
 
-REFUSED: dict[str, tuple[Any, Any]] = {
-    "TYPE_CHANGED #/": (TEXT, NUMBER),
+INCOMPATIBLE: dict[str, tuple[Any, Any]] = {
+    "TYPE_CHANGED #/": (STRING, NUMBER),
     "TYPE_NARROWED #/": (NUMBER, INTEGER),
-    "MAX_LENGTH_ADDED #/maxLength": (TEXT, TEXT | {"maxLength": 3}),
+    "MAX_LENGTH_ADDED #/maxLength": (STRING, STRING | {"maxLength": 3}),
     "MAX_LENGTH_DECREASED #/maxLength": ({"maxLength": 4}, {"maxLength": 3}),
     "MIN_LENGTH_INCREASED #/minLength": ({"minLength": 1}, {"minLength": 2}),
-    "PATTERN_ADDED #/pattern": (TEXT, {"pattern": "^a"}),
+    "PATTERN_ADDED #/pattern": (STRING, {"pattern": "^a"}),
     "PATTERN_CHANGED #/pattern": ({"pattern": "^b"}, {"pattern": "^a"}),
     "MAXIMUM_DECREASED #/maximum": ({"maximum": 2.5}, {"maximum": 2}),
     "MINIMUM_ADDED #/minimum": (NUMBER, {"minimum": 2}),
@@ -37,31 +42,48 @@ REFUSED: dict[str, tuple[Any, Any]] = {
     "ENUM_ARRAY_NARROWED #/enum": ({"enum": [1, 2]}, {"enum": [1]}),
     "ENUM_ARRAY_CHANGED #/enum": ({"enum": [1, 2]}, {"enum": [1, True]}),
     "ENUM_ARRAY_CHANGED #/const": ({"const": 1}, {"const": 2}),
+    "ENUM_ARRAY_CHANGED #/items/enum": ({"items": {"enum": [-1, 0]}}, {"items": {"enum": [-2, 0]}}),
+    "ENUM_ARRAY_CHANGED #/items/const": ({"items": {"const": [-1]}}, {"items": {"const": [-2]}}),
     "NOT_TYPE_EXTENDED #/not": ({"not": INTEGER}, {"not": NUMBER}),
-    "REQUIRED_ATTRIBUTE_ADDED #/required/a": (named(a=TEXT), named(a=TEXT) | {"required": ["a"]}),
-    "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/b": (named(a=TEXT), named(a=TEXT, b=TEXT)),
+    "REQUIRED_ATTRIBUTE_ADDED #/required/a": (
+        with_properties(a=STRING),
+        with_properties(a=STRING) | {"required": ["a"]},
+    ),
+    "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/b": (
+        with_properties(a=STRING),
+        with_properties(a=STRING, b=STRING),
+    ),
     "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/b": (
-        named(),
-        named(b=TEXT) | {"required": ["b"]},
+        with_properties(),
+        with_properties(b=STRING) | {"required": ["b"]},
     ),
     "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL #/properties/b": (
-        named() | CLOSED,
-        named(b=TEXT) | {"required": ["b"]},
+        with_properties() | CLOSED,
+        with_properties(b=STRING) | {"required": ["b"]},
     ),
-    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL #/properties/a": (named(a=TEXT) | CLOSED, named() | CLOSED),
+    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL #/properties/a": (
+        with_properties(a=STRING) | CLOSED,
+        with_properties() | CLOSED,
+    ),
     "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL #/properties/b": (
-        named() | {"additionalProperties": TEXT},
-        named(b=NUMBER) | {"additionalProperties": TEXT},
+        with_properties() | {"additionalProperties": STRING},
+        with_properties(b=NUMBER) | {"additionalProperties": STRING},
     ),
     "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL #/properties/x": (
-        named(x=TEXT) | CLOSED,
+        with_properties(x=STRING) | CLOSED,
         {"patternProperties": {"^x": NUMBER}} | CLOSED,
     ),
-    "ADDITIONAL_PROPERTIES_REMOVED #/additionalProperties": (named(), named() | CLOSED),
-    "ADDITIONAL_PROPERTIES_NARROWED #/additionalProperties": (named(), {"additionalProperties": TEXT}),
-    "UNEVALUATED_PROPERTIES_REMOVED #/unevaluatedProperties": (named(), {"unevaluatedProperties": False}),
-    "MIN_PROPERTIES_ADDED #/minProperties": (named(), {"minProperties": 1}),
-    "DEPENDENCY_ARRAY_ADDED #/dependencies/a": (named(), {"dependencies": {"a": ["b"]}}),
+    "ADDITIONAL_PROPERTIES_REMOVED #/additionalProperties": (with_properties(), with_properties() | CLOSED),
+    "ADDITIONAL_PROPERTIES_NARROWED #/additionalProperties": (
+        with_properties(),
+        {"additionalProperties": STRING},
+    ),
+    "UNEVALUATED_PROPERTIES_REMOVED #/unevaluatedProperties": (
+        with_properties(),
+        {"unevaluatedProperties": False},
+    ),
+    "MIN_PROPERTIES_ADDED #/minProperties": (with_properties(), {"minProperties": 1}),
+    "DEPENDENCY_ARRAY_ADDED #/dependencies/a": (with_properties(), {"dependencies": {"a": ["b"]}}),
     "DEPENDENCY_ARRAY_EXTENDED #/dependencies/a": (
         {"dependencies": {"a": ["b"]}},
         {"dependencies": {"a": ["b", "c"]}},
@@ -70,79 +92,86 @@ REFUSED: dict[str, tuple[Any, Any]] = {
         {"dependencies": {"a": ["b"]}},
         {"dependentRequired": {"a": ["c"]}},
     ),
-    "DEPENDENCY_SCHEMA_ADDED #/dependencies/a": (named(), {"dependentSchemas": {"a": {"maxProperties": 2}}}),
+    "DEPENDENCY_SCHEMA_ADDED #/dependencies/a": (
+        with_properties(),
+        {"dependentSchemas": {"a": {"maxProperties": 2}}},
+    ),
     "UNIQUE_ITEMS_ADDED #/uniqueItems": ({"type": "array"}, {"uniqueItems": True}),
     "MAX_ITEMS_ADDED #/maxItems": ({"type": "array"}, {"maxItems": 1}),
-    "TYPE_CHANGED #/items": ({"items": TEXT}, {"items": NUMBER}),
+    "TYPE_CHANGED #/items": ({"items": STRING}, {"items": NUMBER}),
     "SCHEMA_ADDED #/items": ({"type": "array"}, {"items": NUMBER}),
-    "ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/items/1": ({"items": [TEXT]}, {"items": [TEXT, TEXT]}),
+    "ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/items/1": ({"items": [STRING]}, {"items": [STRING, STRING]}),
     "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL #/items/1": (
-        {"items": [TEXT, TEXT], "additionalItems": False},
-        {"items": [TEXT], "additionalItems": False},
+        {"items": [STRING, STRING], "additionalItems": False},
+        {"items": [STRING], "additionalItems": False},
     ),
     "ADDITIONAL_ITEMS_REMOVED #/additionalItems": (
-        {"items": [TEXT]},
-        {"items": [TEXT], "additionalItems": False},
+        {"items": [STRING]},
+        {"items": [STRING], "additionalItems": False},
     ),
-    "UNEVALUATED_ITEMS_NARROWED #/unevaluatedItems": ({"type": "array"}, {"unevaluatedItems": TEXT}),
-    "SUM_TYPE_NARROWED #/": ({"oneOf": [TEXT, NUMBER]}, {"oneOf": [TEXT]}),
-    "PRODUCT_TYPE_EXTENDED #/": ({"allOf": [TEXT]}, {"allOf": [TEXT, {"maxLength": 3}]}),
-    "COMBINED_TYPE_CHANGED #/": ({"anyOf": [TEXT, NUMBER]}, {"oneOf": [TEXT, NUMBER]}),
-    "COMBINED_TYPE_SUBSCHEMAS_CHANGED #/": ({"oneOf": [TEXT, NUMBER]}, {"oneOf": [TEXT, {"type": "null"}]}),
+    "UNEVALUATED_ITEMS_NARROWED #/unevaluatedItems": ({"type": "array"}, {"unevaluatedItems": STRING}),
+    "SUM_TYPE_NARROWED #/": ({"oneOf": [STRING, NUMBER]}, {"oneOf": [STRING]}),
+    "PRODUCT_TYPE_EXTENDED #/": ({"allOf": [STRING]}, {"allOf": [STRING, {"maxLength": 3}]}),
+    "COMBINED_TYPE_CHANGED #/": ({"anyOf": [STRING, NUMBER]}, {"oneOf": [STRING, NUMBER]}),
+    "COMBINED_TYPE_SUBSCHEMAS_CHANGED #/": (
+        {"oneOf": [STRING, NUMBER]},
+        {"oneOf": [STRING, {"type": "null"}]},
+    ),
 }
-TAKEN = [
-    (TEXT, {}),
-    (TEXT, True),
-    (False, TEXT),
+COMPATIBLE = [
+    (STRING, {}),
+    (STRING, True),
+    (False, STRING),
     (INTEGER, NUMBER),
-    ({"maxLength": 3}, TEXT),
+    ({"maxLength": 3}, STRING),
+    ({"multipleOf": 1e30}, {"multipleOf": 0.01}),
     ({"multipleOf": 4}, {"multipleOf": 2}),
     ({"multipleOf": 0.50}, {"multipleOf": 0.5}),
-    (TEXT, {"type": ["null", "string"]}),
-    (TEXT, {"oneOf": [NUMBER, TEXT]}),
-    ({"enum": ["a"]} | TEXT, TEXT),
+    (STRING, {"type": ["null", "string"]}),
+    (STRING, {"oneOf": [NUMBER, STRING]}),
+    ({"enum": ["a"]} | STRING, STRING),
     ({"enum": [1]}, {"enum": [1.0, 2]}),
-    ({"oneOf": [TEXT, NUMBER]}, {"oneOf": [{"type": "null"}, NUMBER, TEXT]}),
-    ({"allOf": [TEXT, TEXT]}, {"allOf": [TEXT]}),
-    (named(a=TEXT), named()),
-    (named() | CLOSED, named(b=TEXT) | CLOSED),
-    (named(), named(b=True)),
-    (named() | CLOSED, named(b=TEXT | {"default": ""}) | {"required": ["b"]}),
-    ({"patternProperties": {"^x": TEXT}} | CLOSED, named(x=TEXT) | CLOSED),
+    ({"oneOf": [STRING, NUMBER]}, {"oneOf": [{"type": "null"}, NUMBER, STRING]}),
+    ({"allOf": [STRING, STRING]}, {"allOf": [STRING]}),
+    (with_properties(a=STRING), with_properties()),
+    (with_properties() | CLOSED, with_properties(b=STRING) | CLOSED),
+    (with_properties(), with_properties(b=True)),
+    (with_properties() | CLOSED, with_properties(b=STRING | {"default": ""}) | {"required": ["b"]}),
+    ({"patternProperties": {"^x": STRING}} | CLOSED, with_properties(x=STRING) | CLOSED),
     (
         {"exclusiveMaximum": True, "maximum": 3, "$schema": "http://json-schema.org/draft-04/schema#"},
         {"maximum": 3},
     ),
-    ({"$ref": "#/definitions/a", "definitions": {"a": TEXT}}, TEXT),
-    ({"$schema": NEW_DRAFT, "prefixItems": [TEXT]}, {"items": [TEXT]}),
-    ({"connect.type": "bytes"} | TEXT, {"connect.type": "bytes"} | NUMBER),
+    ({"$ref": "#/definitions/a", "definitions": {"a": STRING}}, STRING),
+    ({"$schema": DRAFT_2020, "prefixItems": [STRING]}, {"items": [STRING]}),
+    ({"connect.type": "bytes"} | STRING, {"connect.type": "bytes"} | NUMBER),
 ]
 
 
-def found(old: Any, new: Any) -> list[str]:
+def differences(old: Any, new: Any) -> list[str]:
     writer, reader = (parse("JSON", json.dumps(each)) for each in (old, new))
     return [f"{each.type} {each.path}" for each in reader.incompatibilities(writer)]
 
 
-@pytest.mark.parametrize("reason", REFUSED)
-def test_a_rule_that_refuses_old_values(reason: str) -> None:
-    old, new = REFUSED[reason]
-    assert reason in found(old, new)
-    assert found(old, old) == found(new, new) == []
+@pytest.mark.parametrize("reason", INCOMPATIBLE)
+def test_incompatible_change_is_reported(reason: str) -> None:
+    old, new = INCOMPATIBLE[reason]
+    assert reason in differences(old, new)
+    assert differences(old, old) == differences(new, new) == []
 
 
-@pytest.mark.parametrize("number", range(len(TAKEN)))
-def test_a_change_that_takes_all_old_values(number: int) -> None:
-    assert found(*TAKEN[number]) == []
+@pytest.mark.parametrize("number", range(len(COMPATIBLE)))
+def test_compatible_change_is_accepted(number: int) -> None:
+    assert differences(*COMPATIBLE[number]) == []
 
 
-def test_texts_keep_their_numbers_and_order() -> None:
+def test_canonical_text_keeps_numbers_and_key_order() -> None:
     schema = parse("JSON", '{ "title": "é\\u0001", "maximum": 1.10,\n "minimum": 1e2 }')
     assert schema.text == '{"title":"é\\u0001","maximum":1.10,"minimum":1E+2}'
     assert schema.normalized == '{"maximum":1.10,"minimum":1E+2,"title":"é\\u0001"}'
 
 
-def test_references_are_found_by_their_names_and_addresses() -> None:
+def test_reference_is_resolved_by_name_and_base_uri() -> None:
     part = parse("JSON", '{"definitions": {"a": {"type": "string"}}}')
     for base in ("", "http://example.com/x/main.json"):
         text = json.dumps({"$id": base, "properties": {"b": {"$ref": "part.json#/definitions/a"}}})
@@ -151,14 +180,16 @@ def test_references_are_found_by_their_names_and_addresses() -> None:
         assert [each.path for each in new.incompatibilities(old)] == ["#/properties/b"]
 
 
-def test_a_difference_within_a_circle_is_found() -> None:
+def test_difference_inside_a_cycle_is_reported() -> None:
     def tree(leaf: Any) -> Any:
-        node = named(value=leaf, left={"$ref": "#/definitions/node"}, other={"$ref": "#/definitions/node"})
+        node = with_properties(
+            value=leaf, left={"$ref": "#/definitions/node"}, other={"$ref": "#/definitions/node"}
+        )
         return {"definitions": {"node": node}, "oneOf": [{"type": "null"}, {"$ref": "#/definitions/node"}]}
 
-    assert found(tree(TEXT), tree(TEXT)) == []
-    assert found(tree(TEXT), tree(NUMBER)) == ["COMBINED_TYPE_SUBSCHEMAS_CHANGED #/"]
-    assert found({"$ref": "#"}, {"$ref": "#"}) == []
+    assert differences(tree(STRING), tree(STRING)) == []
+    assert differences(tree(STRING), tree(NUMBER)) == ["COMBINED_TYPE_SUBSCHEMAS_CHANGED #/"]
+    assert differences({"$ref": "#"}, {"$ref": "#"}) == []
 
 
 @pytest.mark.parametrize(
@@ -170,24 +201,103 @@ def test_a_difference_within_a_circle_is_found() -> None:
         ('{"$ref": "file:///etc/hostname"}', "disabled"),
         ('{"$ref": "#/definitions/missing"}', "missing"),
         ('{"pattern": "("}', "regex"),
+        ('{"patternProperties": {"[z-a]": {}}}', "regex"),
+        ('{"properties": {"a": {"required": true}}}', "array of strings at #/properties/a/required"),
+        ('{"minimum": 1, "exclusiveMinimum": true}', "a number at #/exclusiveMinimum"),
         ('{"not":' * 250 + "{}" + "}" * 250, "nested too deeply"),
     ],
 )
-def test_an_invalid_schema_is_refused_with_the_reason(text: str, reason: str) -> None:
+def test_invalid_schema_is_rejected_with_the_reason(text: str, reason: str) -> None:
     with pytest.raises(InvalidSchema, match=re.compile(reason, re.DOTALL)):
         parse("JSON", text)
 
 
-def test_what_would_take_for_ever_ends() -> None:
+def test_catastrophic_pattern_terminates() -> None:
     slow = {"patternProperties": {"^(a+)+$": NUMBER}} | CLOSED
-    assert found(named(**{"a" * 50 + "b": TEXT}) | CLOSED, slow)
-    many = {"anyOf": [{"maxLength": each, "minLength": 300 - each} for each in range(250)]}
-    assert found(many, many) == ["TOO_MANY_TYPES #/"]
+    assert differences(with_properties(**{"a" * 50 + "b": STRING}) | CLOSED, slow)
 
 
-def test_without_the_library_one_line_says_what_helps(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in "json_schema.schema", "json_schema.validators":
+def test_missing_library_error_names_the_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in "json_schema.schema", "json_schema.compatibility", "json_schema.validators":
         monkeypatch.delitem(sys.modules, f"pykbroker.registry.schemas.{name}", raising=False)
     monkeypatch.setitem(sys.modules, "jsonschema_rs", None)
     with pytest.raises(InvalidSchema, match=r"JSON need jsonschema_rs, .*install"):
         parse("JSON", "{}")
+
+
+@pytest.mark.parametrize(
+    ("schema", "valid", "invalid"),
+    [
+        ({"pattern": r"^[\w-.]+$"}, "a-b.c", "a b"),
+        ({"pattern": r"^\Qv1.\E\d+$"}, "v1.22", "v1x22"),
+        ({"$schema": "http://json-schema.org/draft-04/schema#", "type": "object", "required": []}, {}, 1),
+        ({"required": ["id", "id"]}, {"id": 1}, {}),
+        (STRING | {"examples": "abc"}, "a", 1),
+        (
+            {"$schema": DRAFT_2020, "properties": {"id": STRING | {"$id": "#/properties/id"}}},
+            {"id": ""},
+            {"id": 1},
+        ),
+        ({"$ref": "#/definitions/Page[User]", "definitions": {"Page[User]": STRING}}, "a", 1),
+        ({"$ref": "#/definitions/Größe", "definitions": {"Größe": STRING}}, "a", 1),
+        ({"items": {"$ref": "#/$defs/Id"}, "definitions": {"Id": STRING}}, ["a"], [1]),
+        (STRING | {"definitions": {"unused": {"type": "int"}}}, "a", 1),
+    ],
+)
+def test_flawed_schema_that_confluent_accepts_can_validate_values(
+    schema: Any, valid: Any, invalid: Any
+) -> None:
+    parsed = parse("JSON", json.dumps(schema))
+    assert isinstance(parsed, JsonSchema)
+    assert refusal(parsed, valid) == ""
+    assert refusal(parsed, invalid).startswith("the value")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching", "other"),
+    [
+        (r"^\p{Alpha}++$", "ab", "ä"),
+        ("(?i)^A$", "a", "b"),
+        ("^[a-c&&[^b]]$", "c", "b"),
+        ("^[]a]$", "]", "b"),
+        (r"^\u0041\0102\_$", "AB_", "AB"),
+        (r"^\ud83d\ude00$", "\N{GRINNING FACE}", "a"),
+    ],
+)
+def test_patterns_match_as_in_java(pattern: str, matching: str, other: str) -> None:
+    assert (matches(pattern, matching), matches(pattern, other)) == (True, False)
+
+
+def test_id_of_draft_4_does_not_hide_a_change_in_draft_7() -> None:
+    def schema(target: Any) -> Any:
+        return {"items": {"id": "item", "items": {"$ref": "#/definitions/a"}}, "definitions": {"a": target}}
+
+    assert differences(schema(STRING), schema(NUMBER)) == ["TYPE_CHANGED #/items/items"]
+
+
+def test_long_one_of_can_be_edited_reordered_and_extended() -> None:
+    old = [{"const": f"C{number}", "title": f"Country {number}"} for number in range(1000)]
+    retitled = [each | {"title": "Other"} for each in old]
+    for new in old, old[::-1], retitled, [{"const": "new"}, *retitled]:
+        assert differences({"oneOf": old}, {"oneOf": new, "title": "Countries"}) == []
+    replaced = [{"const": "new"}, *old[1:]]
+    assert differences({"oneOf": old}, {"oneOf": replaced}) == ["COMBINED_TYPE_SUBSCHEMAS_CHANGED #/"]
+
+
+def test_long_chain_of_definitions_is_compared_to_its_end() -> None:
+    def chain(last: Any) -> Any:
+        links = {str(n): with_properties(next={"$ref": f"#/definitions/{n + 1}"}) for n in range(300)}
+        return {"$ref": "#/definitions/0", "definitions": links | {"300": last}}
+
+    assert differences(chain(INTEGER), chain(NUMBER)) == []
+    (difference,) = differences(chain(NUMBER), chain(INTEGER))
+    assert difference.startswith("TYPE_NARROWED #/properties/next")
+
+
+def test_matching_agrees_with_exhaustive_search() -> None:
+    rng = random.Random(1)
+    for _ in range(300):
+        left, right = ([rng.randrange(6) for _ in range(size)] for size in (4, 5))
+        edges = {(i, j) for i in range(4) for j in range(5) if rng.random() < 0.4}
+        expected = any(edges.issuperset(enumerate(choice)) for choice in permutations(range(5), 4))
+        assert covers_smaller_side(left, right, lambda i, j, edges=edges: (i, j) in edges) == expected

@@ -1,25 +1,25 @@
-"""A schema of Avro."""
+"""An Avro schema."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from functools import cached_property
+from collections.abc import Collection, Iterable, Sequence
 
 from pykbroker.registry.schemas import java_json
-from pykbroker.registry.schemas.avro.compatibility import Comparison
-from pykbroker.registry.schemas.avro.reading import Reader, shown
-from pykbroker.registry.schemas.avro.types import AvroType, Named
-from pykbroker.registry.schemas.avro.writing import Writer
+from pykbroker.registry.schemas.avro.compatibility import incompatibilities
+from pykbroker.registry.schemas.avro.parser import SchemaParser, quoted
+from pykbroker.registry.schemas.avro.types import AvroType, Named, Record
+from pykbroker.registry.schemas.avro.writing import SchemaWriter
 from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
 
 
 class AvroSchema(Schema):
+    """A parsed Avro schema. `named` holds every named type that it or its references declare, by full name."""
+
     type = "AVRO"
 
     def __init__(
         self, text: str, references: Sequence[Reference], root: AvroType, named: dict[str, Named]
     ) -> None:
-        """named: all types with names that it or its references declare, by their full names."""
         super().__init__(text, references)
         self.root = root
         self.named = named
@@ -27,37 +27,53 @@ class AvroSchema(Schema):
     @classmethod
     def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> AvroSchema:
         known: dict[str, Named] = {}
-        for reference in references:
-            if not isinstance(reference.schema, AvroSchema):
-                raise InvalidSchema(f"the reference {shown(reference.name)} is no schema of Avro")
-            known |= reference.schema.named
-        reader = Reader(known, is_stored)
-        root = reader.read(java_json.read(text, has_comments=True))
-        return cls(text_of(root, roots(references)), references, root, reader.named)
+        for schema, name in {schema: name for name, schema in references}.items():
+            if not isinstance(schema, AvroSchema):
+                raise InvalidSchema(f"the reference {quoted(name)} is not an Avro schema")
+            known |= schema.named
+        declaration = java_json.loads(text, allow_comments=True)
+        if not is_stored:
+            java_json.check_depth(declaration)
+        parser = SchemaParser(known, is_stored)
+        root = parser.parse(declaration)
+        canonical = SchemaWriter(referenced_roots(references), is_normalized=False).to_json(root)
+        if not is_stored:
+            # Forward references make the canonical form deeper than the text that the client sent.
+            java_json.check_depth(canonical)
+        return cls(java_json.dumps(canonical), references, root, parser.named)
 
-    @cached_property
+    @property
     def normalized(self) -> str:
-        return text_of(self.root, roots(self.references), is_normalized=True)
+        writer = SchemaWriter(referenced_roots(self.references), is_normalized=True)
+        return java_json.dumps(writer.to_json(self.root))
 
-    @cached_property
+    @property
     def whole(self) -> str:
-        return text_of(self.root)
+        return java_json.dumps(SchemaWriter((), is_normalized=False).to_json(self.root))
+
+    @property
+    def identity(self) -> str:
+        """The resolved schema with sorted keys: Java's `Schema.equals` ignores the order of properties."""
+        resolved = SchemaWriter((), is_normalized=False).to_json(self.root)
+        return java_json.dumps(java_json.sort_keys(resolved))
+
+    def equivalent_texts(self, *, normalize: bool, for_lookup: bool) -> Collection[str]:
+        return java_json.legacy_texts(self.identity)
+
+    @property
+    def field_names(self) -> Collection[str]:
+        return {field.name for field in self.root.fields} if isinstance(self.root, Record) else ()
 
     def _incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         assert isinstance(writer, AvroSchema)
-        return Comparison().compare(self.root, writer.root)
+        return incompatibilities(self.root, writer.root)
 
 
-def text_of(root: AvroType, known: Iterable[str] = (), *, is_normalized: bool = False) -> str:
-    """known: full names of types that it only calls."""
-    return java_json.written(Writer(known, is_normalized).json_of(root))
-
-
-def roots(references: Iterable[Reference]) -> set[str]:
-    """What they declare: the outermost types alone, since the registry writes those in them again."""
-    schemas = (each.schema for each in with_inner(references))
+def referenced_roots(references: Iterable[Reference]) -> set[str]:
+    """Return the full names of the referenced schemas' root types. Confluent writes their nested types out again."""
+    schemas = (reference.schema for reference in with_inner(references))
     return {
-        each.root.name.full
-        for each in schemas
-        if isinstance(each, AvroSchema) and isinstance(each.root, Named)
+        schema.root.name.full
+        for schema in schemas
+        if isinstance(schema, AvroSchema) and isinstance(schema.root, Named)
     }

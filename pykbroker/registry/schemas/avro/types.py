@@ -1,4 +1,4 @@
-"""The types of Avro, as a schema declares them. One that has a name is one object, wherever the schema refers to it."""
+"""The types of an Avro schema. A named type is a single object, however often the schema refers to it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,12 @@ PRIMITIVES = frozenset({"null", "boolean", "int", "long", "float", "double", "by
 
 @dataclass(eq=False, slots=True)
 class AvroType:
-    """kind: record, int, union ... properties: what the schema says of it beyond Avro's own words, in its order."""
+    """Any Avro type.
+
+    Attributes:
+        kind: "record", "int", "union" and so on.
+        properties: The attributes that Avro does not reserve, such as `logicalType`, in their original order.
+    """
 
     kind: str
     properties: dict[str, Any] = field(default_factory=dict)
@@ -18,7 +23,7 @@ class AvroType:
 
 @dataclass(eq=False, slots=True)
 class Items(AvroType):
-    """An array or a map. items: what is in it."""
+    """An array or a map. `items` is the type of its elements or values."""
 
     items: AvroType = field(kw_only=True)
 
@@ -29,7 +34,7 @@ class Union(AvroType):
 
 
 class Name(NamedTuple):
-    """space: the namespace, which may be empty."""
+    """The name of a type. `space` is its namespace, which can be empty."""
 
     space: str
     simple: str
@@ -39,10 +44,9 @@ class Name(NamedTuple):
         return f"{self.space}.{self.simple}" if self.space else self.simple
 
     @classmethod
-    def of(cls, name: str, space: str) -> Name:
-        """space: that of a name without one."""
-        before, dot, simple = name.rpartition(".")
-        return cls(before if dot else space, simple)
+    def of(cls, name: str, enclosing_namespace: str) -> Name:
+        namespace, dot, simple = name.rpartition(".")
+        return cls(namespace if dot else enclosing_namespace, simple)
 
 
 @dataclass(eq=False, slots=True)
@@ -54,7 +58,7 @@ class Named(AvroType):
 
 @dataclass(eq=False, slots=True)
 class Record(Named):
-    """is_error: of a protocol, where it is declared as "error"."""
+    """A record. `is_error` is set if it was declared with the type "error", as in an Avro protocol."""
 
     fields: list[Field] = field(default_factory=list)
     is_error: bool = False
@@ -72,7 +76,7 @@ class Fixed(Named):
 
 
 NO_DEFAULT = object()
-"""None is one: null."""
+"""Marks a field without a default. None cannot, because null is a valid default."""
 
 
 @dataclass(eq=False, slots=True)

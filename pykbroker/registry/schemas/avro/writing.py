@@ -1,15 +1,18 @@
-"""The two texts of a schema: as a registry stores it, and as it does with `normalize=true`.
+"""Produce the canonical and the normalized JSON of an Avro schema.
 
-The first is that of Java's `Schema.toString`: everything that the schema says, in an order of its own, each type declared
-where it comes first. The second also sorts what has no order, and writes a default as its type has it.
+The canonical form is that of Java's `Schema.toString`: every attribute in a fixed order, and each named type declared where
+it first appears. The normalized form (`normalize=true`) also sorts properties and aliases, and converts each default to its
+field's type.
 """
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Iterable
 from typing import Any
 
+from pykbroker.registry.schemas.avro.defaults import MAX_INT
 from pykbroker.registry.schemas.avro.types import (
     NO_DEFAULT,
     PRIMITIVES,
@@ -23,11 +26,12 @@ from pykbroker.registry.schemas.avro.types import (
     Record,
     Union,
 )
-from pykbroker.registry.schemas.java_json import in_order
+from pykbroker.registry.schemas.java_json import sort_keys
 
 Json = Any
 KINDS = PRIMITIVES | {"record", "enum", "array", "map", "union", "fixed"}
-LOGICAL = {
+NUMERIC_KINDS = ("int", "long", "float", "double")
+LOGICAL_TYPES = {
     "date": {"int"},
     "time-millis": {"int"},
     "time-micros": {"long"},
@@ -42,129 +46,138 @@ LOGICAL = {
     "uuid": {"string", "fixed"},
     "duration": {"fixed"},
 }
-"""The types that each logical type may stand for."""
+"""The Avro types that each logical type can annotate."""
 
 
-class Writer:
-    """known: full names of types that other schemas declare."""
+class SchemaWriter:
+    """Convert types to JSON. `known` holds the full names that other schemas declare; these are written by name."""
 
     def __init__(self, known: Iterable[str], is_normalized: bool) -> None:
         self._known = set(known)
         self._is_normalized = is_normalized
+        self._member_types: dict[AvroType, dict[str, AvroType]] = {}
 
-    def json_of(self, kind: AvroType, space: str = "") -> Json:
-        """space: the namespace around it."""
-        if isinstance(kind, Union):
-            return [self.json_of(each, space) for each in kind.branches]
-        if isinstance(kind, Named):
-            return self._named(kind, space)
-        properties = self._properties(kind)
-        if isinstance(kind, Items):
-            inner = "items" if kind.kind == "array" else "values"
-            return {"type": kind.kind, inner: self.json_of(kind.items, space)} | properties
-        return {"type": kind.kind} | properties if properties else kind.kind
+    def to_json(self, avro_type: AvroType, namespace: str = "") -> Json:
+        if isinstance(avro_type, Union):
+            return [self.to_json(branch, namespace) for branch in avro_type.branches]
+        if isinstance(avro_type, Named):
+            if avro_type.name.full in self._known:
+                return shortest_name(avro_type.name, namespace)
+            self._known.add(avro_type.name.full)
+            return self.declaration(avro_type, namespace)
+        properties = self._properties(avro_type)
+        if isinstance(avro_type, Items):
+            attribute = "items" if avro_type.kind == "array" else "values"
+            return {"type": avro_type.kind, attribute: self.to_json(avro_type.items, namespace)} | properties
+        return {"type": avro_type.kind} | properties if properties else avro_type.kind
 
-    def _named(self, kind: Named, space: str) -> Json:
-        name = kind.name
-        if name.full in self._known:
-            return called(name, space)
-        self._known.add(name.full)
-        return self.declaration(kind, space)
-
-    def declaration(self, kind: Named, space: str = "") -> Json:
-        """Also if the type is known."""
-        name = kind.name
-        is_error = isinstance(kind, Record) and kind.is_error and not self._is_normalized
-        result: dict[str, Json] = {"type": "error" if is_error else kind.kind, "name": name.simple}
-        if name.space != space:
+    def declaration(self, named: Named, namespace: str = "") -> Json:
+        """Return the full declaration, even if the type is known."""
+        name = named.name
+        is_error = isinstance(named, Record) and named.is_error and not self._is_normalized
+        result: dict[str, Json] = {"type": "error" if is_error else named.kind, "name": name.simple}
+        if name.space != namespace:
             result["namespace"] = name.space
-        if kind.doc or (kind.doc == "" and not self._is_normalized):
-            result["doc"] = kind.doc
-        if isinstance(kind, Record):
-            result["fields"] = [self._field(each, name.space) for each in kind.fields]
-        elif isinstance(kind, Enum):
-            result["symbols"] = kind.symbols
-            if kind.default is not None:
-                result["default"] = kind.default
-        elif isinstance(kind, Fixed):
-            result["size"] = kind.size
-        result |= self._properties(kind)
-        if kind.aliases:
+        if named.doc or (named.doc == "" and not self._is_normalized):
+            result["doc"] = named.doc
+        if isinstance(named, Record):
+            result["fields"] = [self._field(field, name.space) for field in named.fields]
+        elif isinstance(named, Enum):
+            result["symbols"] = named.symbols
+            if named.default is not None:
+                result["default"] = named.default
+        elif isinstance(named, Fixed):
+            result["size"] = named.size
+        result |= self._properties(named)
+        if named.aliases:
             aliases = (
-                sorted(kind.aliases, key=lambda each: each.full) if self._is_normalized else kind.aliases
+                sorted(named.aliases, key=lambda alias: alias.full) if self._is_normalized else named.aliases
             )
-            result["aliases"] = [called(each, name.space) for each in aliases]
+            result["aliases"] = [shortest_name(alias, name.space) for alias in aliases]
         return result
 
-    def _field(self, field: Field, space: str) -> Json:
-        result = {"name": field.name, "type": self.json_of(field.type, space)}
+    def _field(self, field: Field, namespace: str) -> Json:
+        result = {"name": field.name, "type": self.to_json(field.type, namespace)}
         if field.doc is not None:
             result["doc"] = field.doc
         if field.default is not NO_DEFAULT:
             default = field.default
-            result["default"] = in_order(typed(field.type, default)) if self._is_normalized else default
+            result["default"] = (
+                sort_keys(self._coerce(field.type, default)) if self._is_normalized else default
+            )
         if field.order != "ascending":
             result["order"] = field.order
         if field.aliases:
             result["aliases"] = sorted(field.aliases) if self._is_normalized else field.aliases
-        return result | (in_order(field.properties) if self._is_normalized else field.properties)
+        return result | (sort_keys(field.properties) if self._is_normalized else field.properties)
 
-    def _properties(self, kind: AvroType) -> dict[str, Json]:
-        if not self._is_normalized or not kind.properties:
-            return kind.properties
-        first = [name for name in logical_names(kind) if name in kind.properties]
-        return {name: in_order(kind.properties[name]) for name in (*first, *sorted(kind.properties))}
+    def _properties(self, avro_type: AvroType) -> dict[str, Json]:
+        properties = avro_type.properties
+        if not self._is_normalized or not properties:
+            return properties
+        ordered: dict[str, Json] = sort_keys(properties)
+        return {name: ordered[name] for name in logical_names(avro_type)} | ordered
+
+    def _coerce(self, avro_type: AvroType, value: Json) -> Json:
+        """Convert the numbers in a default to their types: 1 becomes 1.0 for a double."""
+        if isinstance(avro_type, Union) and type(value) in (int, float):
+            branches = self._members(avro_type).items()
+            avro_type = next((branch for kind, branch in branches if can_hold(kind, value)), avro_type)
+        if avro_type.kind in ("float", "double") and type(value) in (int, float):
+            number = float(str(value))  # Through text, so that a huge integer becomes infinity, as in Java.
+            return number if avro_type.kind == "double" else single(number)
+        if isinstance(avro_type, Items) and isinstance(value, dict):
+            return {name: self._coerce(avro_type.items, item) for name, item in value.items()}
+        if isinstance(avro_type, Items) and isinstance(value, list):
+            return [self._coerce(avro_type.items, item) for item in value]
+        if isinstance(avro_type, Record) and isinstance(value, dict):
+            types = self._members(avro_type)
+            return {name: self._coerce(types.get(name, avro_type), item) for name, item in value.items()}
+        return value
+
+    def _members(self, container: Record | Union) -> dict[str, AvroType]:
+        """Return a record's field types by name, or a union's numeric branches by kind."""
+        if container not in self._member_types:
+            self._member_types[container] = (
+                {field.name: field.type for field in container.fields}
+                if isinstance(container, Record)
+                else {branch.kind: branch for branch in container.branches if branch.kind in NUMERIC_KINDS}
+            )
+        return self._member_types[container]
 
 
-def called(name: Name, space: str) -> str:
-    """The shortest name that means it there."""
-    return name.simple if name.space == space and name.simple not in KINDS else name.full
+def shortest_name(name: Name, namespace: str) -> str:
+    return name.simple if name.space == namespace and name.simple not in KINDS else name.full
 
 
-def logical_names(kind: AvroType) -> tuple[str, ...]:
-    """The properties that make it a logical type, if it is a valid one."""
-    logical = kind.properties.get("logicalType")
-    size = kind.size if isinstance(kind, Fixed) else None
-    if not isinstance(logical, str) or kind.kind not in LOGICAL.get(logical, ()):
+def logical_names(avro_type: AvroType) -> tuple[str, ...]:
+    """Return the names of the properties that define the type's logical type, or nothing if it has no valid one."""
+    logical = avro_type.properties.get("logicalType")
+    size = avro_type.size if isinstance(avro_type, Fixed) else None
+    if not isinstance(logical, str) or avro_type.kind not in LOGICAL_TYPES.get(logical, ()):
         return ()
     if (logical == "uuid" and size not in (None, 16)) or (logical == "duration" and size != 12):
         return ()
     if logical != "decimal":
         return ("logicalType",)
-    precision, scale = kind.properties.get("precision"), kind.properties.get("scale", 0)
-    if type(precision) is not int or type(scale) is not int or not 0 <= scale <= precision or precision < 1:
+    precision, scale = avro_type.properties.get("precision"), avro_type.properties.get("scale", 0)
+    if type(precision) is not int or type(scale) is not int or not 0 <= scale <= precision:
         return ()
-    if size is not None and 10**precision > 2 ** (8 * size - 1):
+    max_precision = MAX_INT if size is None else math.log10(2) * (8 * size - 1)
+    if not 1 <= precision <= min(max_precision, MAX_INT):
         return ()
     return ("logicalType", "precision", "scale") if scale else ("logicalType", "precision")
 
 
-def typed(kind: AvroType, value: Json) -> Json:
-    """A default with the numbers that its type has: 1 is 1.0 for a double."""
-    if isinstance(kind, Union):
-        kind = next((each for each in kind.branches if is_number_of(each, value)), kind)
-    if kind.kind in ("float", "double") and type(value) in (int, float):
-        return float(value) if kind.kind == "double" else single(float(value))
-    if isinstance(kind, Items) and isinstance(value, dict):
-        return {name: typed(kind.items, each) for name, each in value.items()}
-    if isinstance(kind, Items) and isinstance(value, list):
-        return [typed(kind.items, each) for each in value]
-    if isinstance(kind, Record) and isinstance(value, dict):
-        types = {field.name: field.type for field in kind.fields}
-        return {name: typed(types.get(name, kind), each) for name, each in value.items()}
-    return value
-
-
-def is_number_of(kind: AvroType, value: Json) -> bool:
-    return kind.kind in ("int", "long", "float", "double")[2 * isinstance(value, float) :]
+def can_hold(kind: str, number: float) -> bool:
+    return isinstance(number, int) or kind in ("float", "double")
 
 
 def single(value: float) -> float:
-    """The shortest number that is the same one in 32 bits."""
+    """Return the shortest decimal number that has the same 32-bit representation."""
     try:
         bits = struct.pack("f", value)
-        return next(
-            each for digits in range(1, 10) if struct.pack("f", each := float(f"{value:.{digits}g}")) == bits
-        )
+        candidates = (float(f"{value:.{digits}g}") for digits in range(1, 10))
+        return next(candidate for candidate in candidates if struct.pack("f", candidate) == bits)
     except (OverflowError, StopIteration):
         return value

@@ -1,23 +1,30 @@
-"""Whether a reader's JSON Schema takes all that another one has let through, by the rules of Confluent's registry.
+"""Decide whether a reader's JSON Schema accepts every value that a writer's schema accepts (Confluent's SchemaDiff).
 
-They name the kind of each change, such as MAX_LENGTH_DECREASED, and say which of them refuse values that were right. Only
-those are looked for here. Whether a property may come or go depends on what the schema says of properties that it does not
-name: an object with none of these rules is open to all, and then a new property may meet old values of any type.
+Confluent's rules name each kind of change, such as MAX_LENGTH_DECREASED, and say which kinds reject values that were valid.
+This module looks only for those. Whether a property can be added or removed depends on the content model, which is what a
+schema says about the properties that it does not declare. An open content model allows all of them, so a new property can
+meet old values of any type.
+
+In this module, `old` is the writer's constraint and `new` is the reader's, whichever was registered first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from decimal import Decimal
-from typing import Any
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from itertools import chain, islice
 
-from pykbroker.registry.schemas.json_schema.parts import ANY, COMBINED, NONE, Part
-from pykbroker.registry.schemas.json_schema.validators import fits
+from pykbroker.errors import shortened
+from pykbroker.registry.schemas.budget import Budget, BudgetExceeded
+from pykbroker.registry.schemas.json_schema.constraints import ANY, COMBINATORS, NONE, Constraint
+from pykbroker.registry.schemas.json_schema.keywords import Json, is_number
+from pykbroker.registry.schemas.json_schema.matching import covers_smaller_side
+from pykbroker.registry.schemas.json_schema.validators import matches
+from pykbroker.registry.schemas.json_schema.values import ValueIds, is_multiple
 from pykbroker.registry.schemas.schema import Incompatibility
 
-Json = Any
-Finding = tuple[str, tuple[str, ...]]
-"""The kind of a change, and where, from the schema that is compared."""
+Difference = tuple[str, tuple[str, ...]]
+"""The kind of an incompatible change, and its path relative to the compared constraints."""
+Pair = tuple[Constraint, Constraint]
 
 LIMITS = {
     "string": (("maxLength", "MAX_LENGTH", "DECREASED"), ("minLength", "MIN_LENGTH", "INCREASED")),
@@ -38,260 +45,307 @@ LIMITS = {
         ("minContains", "MIN_CONTAINS", "INCREASED"),
     ),
 }
-"""Numbers that refuse more when they come, and when they change in one direction."""
+"""Numeric limits by type: the keyword, Confluent's name for it, and the direction in which it rejects more values."""
 
-SENTENCES = {
-    "_ADDED": "The {reader} schema has a rule here that the {writer} schema does not have",
-    "_INCREASED": "The number in the {reader} schema is greater than in the {writer} schema",
-    "_DECREASED": "The number in the {reader} schema is less than in the {writer} schema",
-    "_EXPANDED": "The number in the {reader} schema is greater than in the {writer} schema",
-    "_EXTENDED": "The {reader} schema asks for more here than the {writer} schema",
-    "_NARROWED": "The {reader} schema allows less here than the {writer} schema",
-    "_CHANGED": "The {reader} schema asks for something else here than the {writer} schema",
-    "_REMOVED": "The {reader} schema no longer allows what the {writer} schema does not name",
-    "_TO_OPEN_CONTENT_MODEL": "The {writer} schema allows anything by this name, which the {reader} schema has a type for",
+ALLOWED_WHEN_LENIENT = frozenset(
+    {
+        "ADDITIONAL_PROPERTIES_NARROWED",
+        "ADDITIONAL_PROPERTIES_REMOVED",
+        "UNEVALUATED_PROPERTIES_NARROWED",
+        "UNEVALUATED_PROPERTIES_REMOVED",
+        "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+        "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+        "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+        "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+        "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    }
+)
+
+DESCRIPTIONS = {
+    "_ADDED": "The {reader} schema has a constraint that the {writer} schema does not have",
+    "_INCREASED": "The value in the {reader} schema is greater than in the {writer} schema",
+    "_DECREASED": "The value in the {reader} schema is less than in the {writer} schema",
+    "_EXPANDED": "The value in the {reader} schema is a multiple of the value in the {writer} schema",
+    "_EXTENDED": "The {reader} schema has more constraints than the {writer} schema",
+    "_NARROWED": "The {reader} schema allows fewer values than the {writer} schema",
+    "_CHANGED": "The {reader} schema has a different constraint than the {writer} schema",
+    "_REMOVED": "The {reader} schema rejects undeclared properties or items that the {writer} schema allows",
+    "_TO_OPEN_CONTENT_MODEL": "The {reader} schema constrains a property or item that the {writer} schema leaves open",
     "_TO_UNOPEN_CONTENT_MODEL": "The {reader} schema requires a property that the {writer} schema does not have",
-    "_FROM_CLOSED_CONTENT_MODEL": "The {reader} schema refuses what only the {writer} schema has",
-    "_BY_PARTIALLY_OPEN_CONTENT_MODEL": "What one schema names does not fit what the other one allows for the rest",
-    "TOO_MANY_TYPES": "The {reader} schema and the {writer} schema have too many parts to compare them all",
+    "_FROM_CLOSED_CONTENT_MODEL": "The {reader} schema rejects a property or item that the {writer} schema declares",
+    "_BY_PARTIALLY_OPEN_CONTENT_MODEL": "A property or item of one schema conflicts with the content model of the other",
+    "TOO_MANY_TYPES": "The {reader} schema and the {writer} schema are too complex to be compared",
+    "PATTERN_NOT_SUPPORTED": "A pattern in patternProperties is invalid, too large or not supported",
 }
-"""By the ends of the names."""
-MOST_COMPARED = 300_000
-MOST_COMBINED = 40_000  # pairs of a combination
-MOST_FOUND = 1000
+"""Descriptions by the suffix of the change's name."""
+MAX_DIFFERENCES = 1000
+MAX_RECURSION = 40
+"""Deeper pairs are postponed, so that a long chain of references does not exhaust the stack."""
+MAX_PATH_STEPS, MAX_STEP_LENGTH = 100, 200
 
 
-def incompatibilities(reader: Part, writer: Part) -> list[Incompatibility]:
-    comparison = Comparison()
+def incompatibilities(reader: Constraint, writer: Constraint, is_lenient: bool) -> list[Incompatibility]:
     try:
-        found = comparison.whole(writer, reader)
-    except TooMany:
-        found = [("TOO_MANY_TYPES", ())]
-    return [Incompatibility(kind, sentence(kind), "#/" + "/".join(path)) for kind, path in found]
+        differences = Comparison(ALLOWED_WHEN_LENIENT if is_lenient else frozenset()).run(writer, reader)
+    except BudgetExceeded:
+        differences = [("TOO_MANY_TYPES", ())]
+    except UnsupportedPattern as error:
+        differences = [("PATTERN_NOT_SUPPORTED", ("patternProperties", str(error)))]
+    return [
+        Incompatibility(
+            kind, describe(kind), "#/" + "/".join(shortened(step, MAX_STEP_LENGTH) for step in path)
+        )
+        for kind, path in differences
+    ]
 
 
-def sentence(kind: str) -> str:
-    return next(text for end, text in SENTENCES.items() if kind.endswith(end))
+def describe(kind: str) -> str:
+    return next(text for suffix, text in DESCRIPTIONS.items() if kind.endswith(suffix))
 
 
-class TooMany(Exception):
-    """The schemas would take too long."""
+class UnsupportedPattern(Exception):
+    """A pattern cannot be matched, so the schemas count as incompatible."""
 
 
 class Comparison:
-    """Compares pairs of parts, `old` by which values were written and `new` that is to take them.
+    """Compare two schemas, with memoization for each pair of constraints.
 
-    A part that is inside itself is right unless something else is wrong. What is concluded from that may be wrong for
-    others, so all is compared again with the pairs that are known to be wrong, until no more of them come.
+    A pair that is reached again through a cycle, or that is postponed, is assumed to be compatible. Results that rest on
+    a wrong assumption can be wrong too, so the comparison is repeated with the pairs known to be incompatible until no
+    assumption fails. That set only grows, so the repetition ends.
+
+    Args:
+        allowed: The kinds of change that the compatibility policy tolerates.
     """
 
-    def __init__(self) -> None:
-        self._left = MOST_COMPARED
-        self._wrong: dict[tuple[int, int], list[Finding]] = {}
-        self._known: dict[tuple[int, int], list[Finding]] = {}
-        self._begun: set[tuple[int, int]] = set()
-        self._has_assumed = False
-        self._marks: dict[int, int] = {}
+    def __init__(self, allowed: frozenset[str]) -> None:
+        self._allowed = allowed
+        self._budget = Budget()
+        self._incompatible: dict[Pair, list[Difference]] = {}
+        self._results: dict[Pair, list[Difference]] = {}
+        self._in_progress: set[Pair] = set()
+        self._assumed: list[Pair] = []
+        self._value_ids = ValueIds()
 
-    def whole(self, old: Part, new: Part) -> list[Finding]:
-        """Raises: TooMany."""
+    def run(self, old: Constraint, new: Constraint) -> list[Difference]:
+        """Return the incompatible changes, or raise BudgetExceeded or UnsupportedPattern."""
         while True:
-            self._known, self._has_assumed = {}, False
-            found = self.compare(old, new)
-            wrong = {pair: each for pair, each in self._known.items() if each}
-            if not self._has_assumed or wrong.keys() == self._wrong.keys():
-                return found
-            self._wrong = wrong
+            self._results, self._assumed = {}, []
+            differences = self._compare(old, new)
+            for pair in self._assumed:  # The list grows during the loop.
+                self._compare(*pair)
+            if not any(self._results[pair] for pair in self._assumed):
+                return differences
+            self._incompatible |= {pair: found for pair, found in self._results.items() if found}
 
-    def compare(self, old: Part, new: Part) -> list[Finding]:
-        pair = id(old), id(new)
-        if pair in self._known:
-            return self._known[pair]
-        if pair in self._begun:
-            self._has_assumed |= pair not in self._wrong
-            return self._wrong.get(pair, [])
-        self._spend(1)
-        self._begun.add(pair)
-        found = self._known[pair] = list(self._compare(old, new))[:MOST_FOUND]
-        self._begun.remove(pair)
-        return found
+    def _compare(self, old: Constraint, new: Constraint) -> list[Difference]:
+        pair = old, new
+        self._budget.spend()
+        if pair in self._results:
+            return self._results[pair]
+        if pair in self._in_progress or len(self._in_progress) >= MAX_RECURSION:
+            if pair not in self._incompatible:
+                self._assumed.append(pair)
+            return self._incompatible.get(pair, [])
+        self._in_progress.add(pair)
+        rejected = (each for each in self._differences(old, new) if each[0] not in self._allowed)
+        differences = self._results[pair] = list(islice(rejected, MAX_DIFFERENCES))
+        self._in_progress.remove(pair)
+        self._budget.spend(len(differences))
+        return differences
 
-    def _spend(self, steps: int) -> None:
-        self._left -= steps
-        if self._left <= 0:
-            raise TooMany
+    def _is_compatible(self, old: Constraint, new: Constraint) -> bool:
+        return not self._compare(old, new)
 
-    def _fits(self, old: Part, new: Part) -> bool:
-        return not self.compare(old, new)
+    def _compare_at(self, old: Constraint, new: Constraint, *path: str) -> Iterable[Difference]:
+        return ((kind, (path + rest)[:MAX_PATH_STEPS]) for kind, rest in self._compare(old, new))
 
-    def _at(self, old: Part, new: Part, *path: str) -> Iterable[Finding]:
-        return ((kind, path + rest) for kind, rest in self.compare(old, new))
-
-    def _compare(self, old: Part, new: Part) -> Iterable[Finding]:
-        if new.kind in COMBINED and old.kind not in COMBINED:
-            if (len(new.parts) == 1 or new.kind != "allOf") and any(
-                self._fits(old, each) for each in new.parts
-            ):
+    def _differences(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        if new.kind in COMBINATORS and old.kind not in COMBINATORS:
+            one_suffices = len(new.branches) == 1 or new.kind != "allOf"
+            if one_suffices and any(self._is_compatible(old, branch) for branch in new.branches):
                 return ()
-        elif old.kind in COMBINED and new.kind not in COMBINED:
-            if (len(old.parts) == 1 or old.kind == "allOf") and any(
-                self._fits(each, new) for each in old.parts
-            ):
+        elif old.kind in COMBINATORS and new.kind not in COMBINATORS:
+            one_suffices = len(old.branches) == 1 or old.kind == "allOf"
+            if one_suffices and any(self._is_compatible(branch, new) for branch in old.branches):
                 return ()
-        elif old.kind in COMBINED:
-            return self._combined(old, new)
+        elif old.kind in COMBINATORS:
+            return self._combinator(old, new)
         if old.kind != new.kind:
-            is_right = old.kind == "none" or new.kind == "any"
-            # Converters of Connect write decimals as texts or as numbers, and mark both.
+            is_wider = old.kind == "none" or new.kind == "any"
+            # Kafka Connect's converters write a decimal as a string or as a number, and mark both as bytes.
             is_bytes = old.node.get("connect.type") == new.node.get("connect.type") == "bytes"
-            return () if is_right or is_bytes else [("TYPE_CHANGED", ())]
-        limits = limited(old.node, new.node, LIMITS.get(new.kind, ()))
-        return [*limits, *self._rules.get(new.kind, no_rule)(self, old, new)]
+            return () if is_wider or is_bytes else [("TYPE_CHANGED", ())]
+        limits = tightened_limits(old.node, new.node, LIMITS.get(new.kind, ()))
+        rule = self._rules.get(new.kind)
+        return limits if rule is None else chain(limits, rule(self, old, new))
 
-    def _combined(self, old: Part, new: Part) -> Iterable[Finding]:
-        before, after = self._distinct(old.parts), self._distinct(new.parts)
-        is_single = len(old.parts) == 1, len(new.parts) == 1
+    def _combinator(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        old_is_single, new_is_single = len(old.branches) == 1, len(new.branches) == 1
         if old.kind != new.kind and not (
             new.kind == "anyOf"
-            or all(is_single)
-            or (is_single[0] and new.kind == "oneOf")
-            or (is_single[1] and old.kind == "allOf")
+            or (old_is_single and (new_is_single or new.kind == "oneOf"))
+            or (new_is_single and old.kind == "allOf")
         ):
             yield "COMBINED_TYPE_CHANGED", ()
             return
+        before, after = self._distinct(old.branches), self._distinct(new.branches)
         if len(before) < len(after) and new.kind == "allOf":
             yield "PRODUCT_TYPE_EXTENDED", ()
         elif len(before) > len(after) and old.kind != "allOf":
             yield "SUM_TYPE_NARROWED", ()
-        if len(before) * len(after) > MOST_COMBINED:
-            raise TooMany
-        fitting = [[number for number, each in enumerate(after) if self._fits(part, each)] for part in before]
-        if matched(fitting) < min(len(before), len(after)):
+        olds, news = [*before.values()], [*after.values()]
+        if not covers_smaller_side([*before], [*after], lambda i, j: self._is_compatible(olds[i], news[j])):
             yield "COMBINED_TYPE_SUBSCHEMAS_CHANGED", ()
 
-    def _distinct(self, parts: Iterable[Part]) -> list[Part]:
-        return list(
-            {(each.kind, each.is_integer, mark(each.node, self._marks)): each for each in parts}.values()
-        )
+    def _distinct(self, branches: Iterable[Constraint]) -> dict[Hashable, Constraint]:
+        """Return the branches without duplicates, by a key that is equal for equal branches of both schemas."""
+        return {(each.kind, each.is_integer, self._value_ids.of(each.node)): each for each in branches}
 
-    def _string(self, old: Part, new: Part) -> Iterable[Finding]:
+    def _string(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
         pattern = new.node.get("pattern")
         if pattern is not None and pattern != old.node.get("pattern"):
             yield ("PATTERN_CHANGED" if "pattern" in old.node else "PATTERN_ADDED"), ("pattern",)
 
-    def _number(self, old: Part, new: Part) -> Iterable[Finding]:
+    def _number(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
         if new.is_integer and not old.is_integer:
             yield "TYPE_NARROWED", ()
-        step, before = (Decimal(part.node.get("multipleOf", 0)) for part in (new, old))
-        if not step or (before and multiple(before, step)):
+        before, after = old.node.get("multipleOf", 0), new.node.get("multipleOf", 0)
+        if not after or (before and is_multiple(before, after)):
             return
-        change = "ADDED" if not before else "EXPANDED" if multiple(step, before) else "CHANGED"
+        change = "ADDED" if not before else "EXPANDED" if is_multiple(after, before) else "CHANGED"
         yield f"MULTIPLE_OF_{change}", ("multipleOf",)
 
-    def _enum(self, old: Part, new: Part) -> Iterable[Finding]:
-        before, after = ({mark(each, self._marks) for each in part.node["enum"]} for part in (old, new))
+    def _enum(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        before, after = (self._value_ids.of_items(each.node["enum"]) for each in (old, new))
         if not before <= after:
             yield ("ENUM_ARRAY_NARROWED" if after < before else "ENUM_ARRAY_CHANGED"), ("enum",)
 
-    def _const(self, old: Part, new: Part) -> Iterable[Finding]:
-        if mark(old.node["const"], self._marks) != mark(new.node["const"], self._marks):
+    def _const(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        if self._value_ids.of(old.node["const"]) != self._value_ids.of(new.node["const"]):
             yield "ENUM_ARRAY_CHANGED", ("const",)
 
-    def _not(self, old: Part, new: Part) -> Iterable[Finding]:
-        if not self._fits(new.inner(new.node["not"]), old.inner(old.node["not"])):
+    def _not(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        if not self._is_compatible(new.child(new.node["not"]), old.child(old.node["not"])):
             yield "NOT_TYPE_EXTENDED", ("not",)
 
-    def _object(self, old: Part, new: Part) -> Iterable[Finding]:
-        before, after = (part.node.get("properties", {}) for part in (old, new))
-        patterns = sum(len(part.node.get("patternProperties", ())) for part in (old, new))
-        self._spend(patterns * (len(before) + len(after)))
-        required = set(new.node.get("required", ()))
-        for name in sorted(required - set(old.node.get("required", ()))):
+    def _object(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
+        before, after = (each.node.get("properties", {}) for each in (old, new))
+        was_required, required = (set(each.node.get("required", ())) for each in (old, new))
+        patterns = sum(len(each.node.get("patternProperties", ())) for each in (old, new))
+        self._budget.spend(patterns * len(before.keys() ^ after.keys()))
+        for name in sorted(required - was_required):
             if name in before and name in after and not has_default(after[name]):
                 yield "REQUIRED_ATTRIBUTE_ADDED", ("required", name)
         for name in dict.fromkeys((*before, *after)):
-            place = "properties", name
+            path = "properties", name
             if name not in after:
-                yield from self._gone(old.inner(before[name]), rest_of(new, name), "PROPERTY", place)
+                yield from self._removed(
+                    old.child(before[name]), self._undeclared(new, name), "PROPERTY", path
+                )
             elif name not in before:
-                rest = rest_of(old, name)
-                is_required = name in required and not has_default(after[name])
-                if rest is ANY and new.inner(after[name]) is not ANY:
+                undeclared = self._undeclared(old, name)
+                must_be_sent = name in required and not has_default(after[name])
+                if undeclared is ANY and new.child(after[name]) is not ANY:
                     kind = "REQUIRED" if name in required else "OPTIONAL"
-                    default = "_WITH_DEFAULT" if name in required and not is_required else ""
-                    yield f"{kind}_PROPERTY{default}_ADDED_TO_OPEN_CONTENT_MODEL", place
-                elif rest is not ANY:
-                    yield from self._come(rest, new.inner(after[name]), "PROPERTY", place)
-                    if is_required:
-                        yield "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", place
+                    default = "_WITH_DEFAULT" if name in required and not must_be_sent else ""
+                    yield f"{kind}_PROPERTY{default}_ADDED_TO_OPEN_CONTENT_MODEL", path
+                elif undeclared is not ANY:
+                    yield from self._added(undeclared, new.child(after[name]), "PROPERTY", path)
+                    if must_be_sent:
+                        yield "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", path
             else:
-                yield from self._at(old.inner(before[name]), new.inner(after[name]), *place)
+                yield from self._compare_at(old.child(before[name]), new.child(after[name]), *path)
         yield from self._dependencies(old, new)
-        yield from self._others(old, new, "additionalProperties", "ADDITIONAL_PROPERTIES")
-        yield from self._others(old, new, "unevaluatedProperties", "UNEVALUATED_PROPERTIES")
+        yield from self._content_model(old, new, "additionalProperties", "ADDITIONAL_PROPERTIES")
+        yield from self._content_model(old, new, "unevaluatedProperties", "UNEVALUATED_PROPERTIES")
 
-    def _dependencies(self, old: Part, new: Part) -> Iterable[Finding]:
+    def _dependencies(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
         before, after = dependencies(old.node), dependencies(new.node)
-        for name, wanted in after.items():
-            place, known = ("dependencies", name), before.get(name)
-            if isinstance(wanted, list):
-                if not isinstance(known, list):
-                    yield "DEPENDENCY_ARRAY_ADDED", place
-                elif not set(wanted) <= set(known):
-                    is_more = set(wanted) > set(known)
-                    yield ("DEPENDENCY_ARRAY_EXTENDED" if is_more else "DEPENDENCY_ARRAY_CHANGED"), place
-            elif known is None or isinstance(known, list):
-                yield "DEPENDENCY_SCHEMA_ADDED", place
+        for name, dependency in after.items():
+            path, previous = ("dependencies", name), before.get(name)
+            if isinstance(dependency, list):
+                if not isinstance(previous, list):
+                    yield "DEPENDENCY_ARRAY_ADDED", path
+                elif not set(dependency) <= set(previous):
+                    is_superset = set(dependency) > set(previous)
+                    yield ("DEPENDENCY_ARRAY_EXTENDED" if is_superset else "DEPENDENCY_ARRAY_CHANGED"), path
+            elif previous is None or isinstance(previous, list):
+                yield "DEPENDENCY_SCHEMA_ADDED", path
             else:
-                yield from self._at(old.inner(known), new.inner(wanted), *place)
+                yield from self._compare_at(old.child(previous), new.child(dependency), *path)
 
-    def _array(self, old: Part, new: Part) -> Iterable[Finding]:
+    def _array(self, old: Constraint, new: Constraint) -> Iterable[Difference]:
         if new.node.get("uniqueItems") and not old.node.get("uniqueItems"):
             yield "UNIQUE_ITEMS_ADDED", ("uniqueItems",)
-        (before, all_before, _), (after, all_after, _) = items(old.node), items(new.node)
+        (before, all_before, _), (after, all_after, _) = item_schemas(old.node), item_schemas(new.node)
         if all_after is not None:
             if all_before is None:
                 yield "SCHEMA_ADDED", ("items",)
             else:
-                yield from self._at(old.inner(all_before), new.inner(all_after), "items")
-        for number in range(max(len(before), len(after))):
-            place = "items", str(number)
-            if number >= len(after):
-                yield from self._gone(old.inner(before[number]), rest_of(new), "ITEM", place)
-            elif number < len(before):
-                yield from self._at(old.inner(before[number]), new.inner(after[number]), *place)
-            elif (rest := rest_of(old)) is not ANY:
-                yield from self._come(rest, new.inner(after[number]), "ITEM", place)
-            elif new.inner(after[number]) is not ANY:
-                yield "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", place
-        yield from self._others(old, new, "additionalItems", "ADDITIONAL_ITEMS")
-        yield from self._others(old, new, "unevaluatedItems", "UNEVALUATED_ITEMS")
+                yield from self._compare_at(old.child(all_before), new.child(all_after), "items")
+        for index in range(max(len(before), len(after))):
+            path = "items", str(index)
+            if index >= len(after):
+                yield from self._removed(old.child(before[index]), additional(new, "Items"), "ITEM", path)
+            elif index < len(before):
+                yield from self._compare_at(old.child(before[index]), new.child(after[index]), *path)
+            elif (undeclared := additional(old, "Items")) is not ANY:
+                yield from self._added(undeclared, new.child(after[index]), "ITEM", path)
+            elif new.child(after[index]) is not ANY:
+                yield "ITEM_ADDED_TO_OPEN_CONTENT_MODEL", path
+        yield from self._content_model(old, new, "additionalItems", "ADDITIONAL_ITEMS")
+        yield from self._content_model(old, new, "unevaluatedItems", "UNEVALUATED_ITEMS")
 
-    def _gone(self, part: Part, rest: Part, what: str, place: tuple[str, ...]) -> Iterable[Finding]:
-        """What only the old schema names. rest: what the new one has for all that it does not name."""
-        if rest is NONE and part is not NONE:
-            yield f"{what}_REMOVED_FROM_CLOSED_CONTENT_MODEL", place
-        elif rest is not NONE and (found := [*self._at(part, rest, *place)]):
-            yield from found
-            yield f"{what}_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", place
+    def _removed(
+        self, old: Constraint, undeclared: Constraint, noun: str, path: tuple[str, ...]
+    ) -> Iterable[Difference]:
+        """Compare a property or item that only the old schema declares with the new content model."""
+        if undeclared is NONE and old is not NONE:
+            yield f"{noun}_REMOVED_FROM_CLOSED_CONTENT_MODEL", path
+        elif undeclared is not NONE and (differences := [*self._compare_at(old, undeclared, *path)]):
+            yield from differences
+            yield f"{noun}_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path
 
-    def _come(self, rest: Part, part: Part, what: str, place: tuple[str, ...]) -> Iterable[Finding]:
-        """What only the new schema names. rest: what the old one has for all that it does not name."""
-        if found := [*self._at(rest, part, *place)]:
-            yield from found
-            yield f"{what}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", place
+    def _added(
+        self, undeclared: Constraint, new: Constraint, noun: str, path: tuple[str, ...]
+    ) -> Iterable[Difference]:
+        """Compare the old content model with a property or item that only the new schema declares."""
+        if differences := [*self._compare_at(undeclared, new, *path)]:
+            yield from differences
+            yield f"{noun}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path
 
-    def _others(self, old: Part, new: Part, keyword: str, name: str) -> Iterable[Finding]:
-        """What is said of all that has no name."""
-        before, after = (part.inner(others(part.node, keyword)) for part in (old, new))
+    def _content_model(
+        self, old: Constraint, new: Constraint, keyword: str, name: str
+    ) -> Iterable[Difference]:
+        before, after = (each.child(keyword_schema(each.node, keyword)) for each in (old, new))
         if after is NONE and before is not NONE:
             yield f"{name}_REMOVED", (keyword,)
         elif before is ANY and after is not ANY:
             yield f"{name}_NARROWED", (keyword,)
         elif before is not NONE:
-            yield from self._at(before, after, keyword)
+            yield from self._compare_at(before, after, keyword)
 
-    _rules: Mapping[str, Callable[[Comparison, Part, Part], Iterable[Finding]]] = {
+    def _undeclared(self, schema: Constraint, name: str) -> Constraint:
+        """Return the constraint on a property that an object schema does not declare.
+
+        As in Confluent's rules, a schema with `patternProperties` counts as closed to names that match no pattern.
+        """
+        patterns = schema.node.get("patternProperties", {})
+        for pattern, subschema in patterns.items():
+            if self._matches(pattern, name):
+                return schema.child(subschema)
+        constraint = additional(schema, "Properties")
+        return NONE if patterns and constraint is ANY else constraint
+
+    def _matches(self, pattern: str, name: str) -> bool:
+        self._budget.spend()
+        try:
+            return matches(pattern, name)
+        except ValueError:
+            raise UnsupportedPattern(pattern) from None
+
+    _rules: Mapping[str, Callable[[Comparison, Constraint, Constraint], Iterable[Difference]]] = {
         "string": _string,
         "number": _number,
         "enum": _enum,
@@ -302,29 +356,24 @@ class Comparison:
     }
 
 
-def no_rule(comparison: Comparison, old: Part, new: Part) -> Iterable[Finding]:
-    return ()
-
-
-def limited(
+def tightened_limits(
     old: Mapping[str, Json], new: Mapping[str, Json], limits: Iterable[tuple[str, str, str]]
-) -> Iterable[Finding]:
-    for keyword, name, worse in limits:
-        limit, before = limit_of(new, keyword), limit_of(old, keyword)
-        if limit is None or limit == before:
+) -> Iterable[Difference]:
+    for keyword, name, direction in limits:
+        before, after = limit_of(old, keyword), limit_of(new, keyword)
+        if after is None or after == before:
             continue
         if before is None:
             yield f"{name}_ADDED", (keyword,)
-        elif (limit < before) == (worse == "DECREASED"):
-            yield f"{name}_{worse}", (keyword,)
+        elif (after < before) == (direction == "DECREASED"):
+            yield f"{name}_{direction}", (keyword,)
 
 
-def limit_of(node: Mapping[str, Json], keyword: str) -> Any:
-    """In draft 4, `exclusiveMaximum` only says that `maximum` is one."""
+def limit_of(node: Mapping[str, Json], keyword: str) -> Json:
     limit = node.get(keyword)
-    if limit is True:
+    if limit is True:  # In draft 4, `exclusiveMaximum: true` only makes `maximum` exclusive.
         limit = node.get("maximum" if keyword == "exclusiveMaximum" else "minimum")
-    return limit if type(limit) in (int, Decimal) else None
+    return limit if is_number(limit) else None
 
 
 def has_default(node: Json) -> bool:
@@ -332,71 +381,24 @@ def has_default(node: Json) -> bool:
 
 
 def dependencies(node: Mapping[str, Json]) -> dict[str, Json]:
-    """By each property the list of those that it needs, or a schema."""
-    return {
-        name: each
-        for keyword in ("dependencies", "dependentSchemas", "dependentRequired")
-        for name, each in node.get(keyword, {}).items()
-        if not isinstance(each, list) or all(isinstance(needed, str) for needed in each)
-    }
+    """Return for each property the names of the properties that it requires, or the schema that it implies."""
+    keywords = "dependencies", "dependentSchemas", "dependentRequired"
+    return {name: value for keyword in keywords for name, value in node.get(keyword, {}).items()}
 
 
-def items(node: Mapping[str, Json]) -> tuple[list[Json], Json, Json]:
-    """The schemas of the first ones, the schema of all, if there is one, and that of those behind the first."""
+def item_schemas(node: Mapping[str, Json]) -> tuple[list[Json], Json, Json]:
+    """Return the schemas of the leading items, the schema of all items (or None), and that of the remaining items."""
     if "prefixItems" in node:
         return node["prefixItems"], None, node.get("items", True)
-    every = node.get("items")
-    more = node.get("additionalItems", True)
-    return (every, None, more) if isinstance(every, list) else ([], every, more)
+    items, remaining = node.get("items"), node.get("additionalItems", True)
+    return (items, None, remaining) if isinstance(items, list) else ([], items, remaining)
 
 
-def others(node: Mapping[str, Json], keyword: str) -> Json:
-    return items(node)[2] if keyword == "additionalItems" else node.get(keyword, True)
+def keyword_schema(node: Mapping[str, Json], keyword: str) -> Json:
+    return item_schemas(node)[2] if keyword == "additionalItems" else node.get(keyword, True)
 
 
-def rest_of(part: Part, name: str | None = None) -> Part:
-    """What a schema says of a property that it does not name; of an item behind those that it names, without a name.
-
-    As soon as there are patterns for names, a schema counts as closed to those that fit none.
-    """
-    patterns = part.node.get("patternProperties", {}) if name is not None else {}
-    for pattern, node in patterns.items():
-        if fits(pattern, name):
-            return part.inner(node)
-    what = "Items" if name is None else "Properties"
-    more = part.inner(others(part.node, f"additional{what}"))
-    if more is ANY:
-        more = part.inner(others(part.node, f"unevaluated{what}"))
-    return NONE if patterns and more is ANY else more
-
-
-def multiple(number: Decimal, step: Decimal) -> bool:
-    return number % step == 0
-
-
-def mark(value: Json, known: dict[int, int]) -> int:
-    """The same for equal values. known: those of objects by their ids, since an outer one needs those of all in it."""
-    if not isinstance(value, dict | list):
-        return hash((isinstance(value, bool), value))
-    if id(value) not in known:
-        if isinstance(value, dict):
-            known[id(value)] = hash(frozenset((name, mark(each, known)) for name, each in value.items()))
-        else:
-            known[id(value)] = hash(tuple([mark(each, known) for each in value]))
-    return known[id(value)]
-
-
-def matched(fitting: list[list[int]]) -> int:
-    """How many can have one of their own. fitting: those that each may have."""
-    owner: dict[int, int] = {}
-
-    def has_found(each: int, tried: set[int]) -> bool:
-        for wanted in fitting[each]:
-            if wanted not in tried:
-                tried.add(wanted)
-                if wanted not in owner or has_found(owner[wanted], tried):
-                    owner[wanted] = each
-                    return True
-        return False
-
-    return sum(has_found(each, set()) for each in range(len(fitting)))
+def additional(schema: Constraint, noun: str) -> Constraint:
+    """Return the constraint on undeclared "Items" or "Properties"."""
+    constraint = schema.child(keyword_schema(schema.node, f"additional{noun}"))
+    return schema.child(schema.node.get(f"unevaluated{noun}", True)) if constraint is ANY else constraint

@@ -2,54 +2,67 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import cached_property
-from typing import Any
+from collections.abc import Collection, Sequence
 
 from pykbroker.registry.schemas import java_json
 from pykbroker.registry.schemas.json_schema.compatibility import incompatibilities
-from pykbroker.registry.schemas.json_schema.parts import Parts, joined
-from pykbroker.registry.schemas.json_schema.validators import MODERN, draft_of, validator
+from pykbroker.registry.schemas.json_schema.constraints import ConstraintBuilder
+from pykbroker.registry.schemas.json_schema.keywords import Json, is_schema
+from pykbroker.registry.schemas.json_schema.resolver import Resolver
+from pykbroker.registry.schemas.json_schema.validation import quoted, validate
 from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
 
 
 class JsonSchema(Schema):
+    """A parsed JSON Schema. `node` is its JSON document, and `documents` are those of its transitive references."""
+
     type = "JSON"
 
-    def __init__(self, text: str, references: Sequence[Reference], node: Any) -> None:
+    def __init__(self, text: str, references: Sequence[Reference], node: Json) -> None:
         super().__init__(text, references)
         self.node = node
+        self.documents: list[tuple[str, Json]] = []
+        for name, schema in with_inner(references):
+            if not isinstance(schema, JsonSchema):
+                raise InvalidSchema(f"the reference {quoted(name)} is not a JSON Schema")
+            self.documents.append((name, schema.node))
+        # In Python 3.11, cached_property has one lock for all instances, so one large schema would block the others.
+        self._resolver: Resolver | None = None
 
     @classmethod
     def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> JsonSchema:
-        node = java_json.read(text, is_exact=True)
-        if not isinstance(node, dict | bool):
-            raise InvalidSchema("a JSON Schema is an object, true or false")
-        schema = cls(java_json.written(node), references, node)
-        validator(node, schema.documents)
+        node = java_json.loads(text, exact_numbers=True)
+        schema = cls(java_json.dumps(node), references, node)
+        if not is_stored:
+            if not is_schema(node):
+                raise InvalidSchema("a JSON Schema must be an object, true or false")
+            java_json.check_depth(node)
+            validate(schema.resolver)
         return schema
 
-    @cached_property
+    @property
+    def resolver(self) -> Resolver:
+        if self._resolver is None:
+            self._resolver = Resolver(self.node, self.documents)
+        return self._resolver
+
+    @property
     def normalized(self) -> str:
-        return java_json.written(java_json.in_order(self.node))
+        return java_json.dumps(java_json.sort_keys(self.node))
 
-    @cached_property
-    def documents(self) -> list[tuple[str, Any]]:
-        """All that came with it, by the addresses that it has for them."""
-        own = self.node.get("$id", self.node.get("id")) if isinstance(self.node, dict) else None
-        base = own.partition("#")[0] if isinstance(own, str) else ""
-        found: dict[str, Any] = {}
-        for name, schema in with_inner(self.references):
-            if not isinstance(schema, JsonSchema):
-                raise InvalidSchema(f"the reference {java_json.written(name)} is no JSON Schema")
-            found.setdefault(joined(base, name), schema.node)
-        return list(found.items())
+    def equivalent_texts(self, *, normalize: bool, for_lookup: bool) -> Collection[str]:
+        return java_json.legacy_texts(self.normalized if normalize else self.text)
 
-    @cached_property
-    def parts(self) -> Parts:
-        documents = [("", self.node), *self.documents]
-        return Parts(self.node, documents, is_modern=draft_of(self.node) in MODERN)
+    @property
+    def field_names(self) -> Collection[str]:
+        properties = self.node.get("properties") if isinstance(self.node, dict) else None
+        return properties if isinstance(properties, dict) else ()
 
-    def _incompatibilities(self, writer: Schema) -> list[Incompatibility]:
+    def _incompatibilities(self, writer: Schema, is_lenient: bool = False) -> list[Incompatibility]:
         assert isinstance(writer, JsonSchema)
-        return incompatibilities(self.parts.root, writer.parts.root)
+        # A builder creates constraints on demand and is not thread-safe, so each comparison has its own.
+        reader_root, writer_root = (ConstraintBuilder(each.resolver).of(each.node) for each in (self, writer))
+        return incompatibilities(reader_root, writer_root, is_lenient)
+
+    def _lenient_incompatibilities(self, writer: Schema) -> list[Incompatibility]:
+        return self._incompatibilities(writer, is_lenient=True)

@@ -1,75 +1,131 @@
-"""Validators of JSON Schema, by the library jsonschema-rs, with the bounds that schemas of strangers need.
+"""Validate values and match patterns with jsonschema-rs, which the `registry` extra installs.
 
-It fetches nothing, and gives a pattern up that goes back too often. The extra `registry` brings it.
+The library never fetches a reference here, and abandons a pattern that backtracks too often.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import jsonschema_rs as rs
 
-from pykbroker.registry.schemas.schema import InvalidSchema
+from pykbroker.registry.schemas.json_schema import java_regex
+from pykbroker.registry.schemas.json_schema.keywords import (
+    ALL_KEYWORDS,
+    REFERENCE_KEYWORDS,
+    Json,
+    subschemas,
+    well_formed,
+)
+from pykbroker.registry.schemas.json_schema.resolver import Resolver, declared_id, join_uri
 
 if TYPE_CHECKING:
     from pykbroker.registry.schemas.json_schema.schema import JsonSchema
 
-Json = Any
-MOST_STEPS_BACK = 100_000
-DRAFTS = {
-    "json-schema.org/schema": "Draft4",
-    "json-schema.org/draft-04/schema": "Draft4",
-    "json-schema.org/draft-06/schema": "Draft6",
-    "json-schema.org/draft-07/schema": "Draft7",
-    "json-schema.org/draft/2019-09/schema": "Draft201909",
-    "json-schema.org/draft/2020-12/schema": "Draft202012",
-}
-MODERN = ("Draft201909", "Draft202012")
-
-
-def draft_of(schema: Json) -> str:
-    """By its `$schema`; draft 7 unless it is known, as Confluent's registry has it."""
-    named = schema.get("$schema") if isinstance(schema, dict) else None
-    return DRAFTS.get(named.rstrip("#").partition("://")[2], "Draft7") if isinstance(named, str) else "Draft7"
-
-
-def validator(schema: Json, documents: Iterable[tuple[str, Json]] = ()) -> rs.Validator:
-    """documents: others that it refers to, by their addresses. Raises: InvalidSchema."""
-    draft = draft_of(schema)
-    try:
-        # Another document may be of another draft, and refer to further ones: what is missing is told of the schema itself.
-        registry = rs.Registry(list(documents), draft=getattr(rs, draft), retriever=lambda address: True)
-        made: rs.Validator = getattr(rs, f"{draft}Validator")(
-            schema,
-            registry=registry,
-            offline=True,
-            pattern_options=rs.FancyRegexOptions(backtrack_limit=MOST_STEPS_BACK),
-        )
-    except rs.ValidationError as error:
-        place = "/".join(map(str, error.instance_path))
-        raise InvalidSchema(f"{error.message} (at #/{place})") from None
-    except ValueError as error:
-        raise InvalidSchema(str(error)) from None
-    return made
+VALUE_OPTIONS = rs.FancyRegexOptions(backtrack_limit=100_000)
+TRANSLATED_OPTIONS = rs.FancyRegexOptions(backtrack_limit=100_000, syntax="engine")
+NAME_OPTIONS = rs.FancyRegexOptions(
+    backtrack_limit=10_000, size_limit=2**20, dfa_size_limit=2**18, syntax="engine"
+)
+"""The library holds the GIL, so the limits are tighter for the property names that the registry itself matches."""
+MAX_MATCHED_LENGTH = 1000
+"""The length limit for both the pattern and the property name."""
+BUNDLE_URI = "urn:pykbroker:bundle"
 
 
 def refusal(schema: JsonSchema, value: Json) -> str:
-    """Why a value does not fit; empty: it does."""
+    """Return why a value does not conform to the schema, or an empty string if it does."""
     try:
-        validator(schema.node, schema.documents).validate(value)
+        validator = validator_for(schema)
+    except ValueError as error:
+        return f"the schema cannot be used to validate values: {getattr(error, 'message', error)}"
+    try:
+        validator.validate(value)
     except rs.ValidationError as error:
-        place = "".join(f"[{each!r}]" for each in error.instance_path)
-        return f"the value{place}: {error.message}"
+        path = "".join(f"[{step!r}]" for step in error.instance_path)
+        return f"the value{path}: {error.message}"
     return ""
 
 
-@lru_cache(maxsize=1000)
-def pattern(text: str) -> rs.Validator:
-    return validator({"pattern": text})
+def validator_for(schema: JsonSchema) -> rs.Validator:
+    """Compile the schema as it is, or else a repaired copy. Raise ValueError if both fail."""
+    draft = schema.resolver.draft
+    base = join_uri("", declared_id(schema.node, draft))
+    documents = {join_uri(base, name): node for name, node in reversed(schema.documents)}
+    try:
+        return compile_schema(schema.node, documents.items(), draft, VALUE_OPTIONS)
+    except ValueError:
+        return compile_unchecked(Bundle(schema.resolver).document(), draft, TRANSLATED_OPTIONS)
 
 
-def fits(text: str, name: str | None) -> bool:
-    """Whether a pattern is found in a name."""
-    return pattern(text).is_valid(name)
+def compile_schema(
+    schema: Json, documents: Iterable[tuple[str, Json]], draft: str, options: rs.FancyRegexOptions
+) -> rs.Validator:
+    # The retriever fetches nothing. It lets a referenced document mention others that the schema does not need.
+    registry = rs.Registry(list(documents), draft=getattr(rs, draft), retriever=lambda uri: True)
+    validator: rs.Validator = getattr(rs, f"{draft}Validator")(
+        schema, registry=registry, offline=True, pattern_options=options
+    )
+    return validator
+
+
+def compile_unchecked(schema: Json, draft: str, options: rs.FancyRegexOptions) -> rs.Validator:
+    """Compile a schema without the meta-schema check, which the library applies only to the root document."""
+    return compile_schema({"$ref": BUNDLE_URI}, [(BUNDLE_URI, schema)], draft, options)
+
+
+class Bundle:
+    """Copy a schema that Confluent accepts and the library rejects into one document that the library accepts.
+
+    The copy has only well-formed validation keywords, patterns in Rust's syntax, and references to numbered definitions.
+    Dynamic references become static ones.
+    """
+
+    def __init__(self, resolver: Resolver) -> None:
+        self._resolver = resolver
+        self._targets = [resolver.root]
+        self._numbers = {id(resolver.root): 0}
+
+    def document(self) -> Json:
+        # The list of targets grows during the loop.
+        definitions = {str(number): self._copy(target) for number, target in enumerate(self._targets)}
+        return {"allOf": [{"$ref": "#/definitions/0"}], "definitions": definitions}
+
+    def _copy(self, node: Json) -> Json:
+        if not isinstance(node, dict):
+            return node is not False
+        copy: dict[str, Json] = {}
+        for keyword, value in well_formed(node).items():
+            if keyword in REFERENCE_KEYWORDS:
+                target = self._resolver.resolve(node, value)
+                if id(target) not in self._numbers:
+                    self._numbers[id(target)] = len(self._targets)
+                    self._targets.append(target)
+                copy["$ref"] = f"#/definitions/{self._numbers[id(target)]}"
+            elif keyword in ALL_KEYWORDS:
+                copy[keyword] = value.copy() if isinstance(value, dict | list) else value
+                for key, subschema in subschemas(ALL_KEYWORDS[keyword], value):
+                    if key is None:
+                        copy[keyword] = self._copy(subschema)
+                    else:
+                        copy[keyword][key] = self._copy(subschema)
+        if "pattern" in copy:
+            copy["pattern"] = java_regex.translate(copy["pattern"])
+        if "patternProperties" in copy:
+            patterns = copy["patternProperties"].items()
+            copy["patternProperties"] = {java_regex.translate(pattern): item for pattern, item in patterns}
+        return copy
+
+
+@lru_cache(maxsize=128)
+def compile_pattern(pattern: str) -> rs.Validator:
+    return compile_unchecked({"pattern": java_regex.translate(pattern)}, "Draft7", NAME_OPTIONS)
+
+
+def matches(pattern: str, name: str) -> bool:
+    """Return whether a Java pattern occurs in a property name. Raise ValueError if that cannot be determined."""
+    if max(len(pattern), len(name)) > MAX_MATCHED_LENGTH:
+        raise ValueError("the pattern or the name is too long")
+    return compile_pattern(pattern).is_valid(name)

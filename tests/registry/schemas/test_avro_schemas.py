@@ -1,4 +1,4 @@
-"""What a registry stores of a schema of Avro, and what it refuses."""
+"""The canonical text of an Avro schema, and the schemas that are rejected."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from pykbroker.registry.schemas import InvalidSchema, Reference, parse
 PERSON = '{"type": "record", "name": "com.Person", "fields": [{"name": "age", "type": "int"}]}'
 
 
-def test_a_type_is_declared_once_and_called_by_its_shortest_name() -> None:
+def test_type_is_declared_once_and_then_written_by_its_shortest_name() -> None:
     schema = parse(
         "AVRO", '{"fields": [{"type": ["null", "com.A"], "name": "next"}], "name": "com.A", "type": "record"}'
     )
@@ -17,16 +17,16 @@ def test_a_type_is_declared_once_and_called_by_its_shortest_name() -> None:
     )
 
 
-def test_a_type_of_a_reference_is_only_named() -> None:
+def test_referenced_type_is_written_by_name() -> None:
     text = '{"type": "record", "name": "com.Team", "fields": [{"name": "first", "type": "com.Person"}]}'
     schema = parse("AVRO", text, [Reference("com.Person", parse("AVRO", PERSON))])
     assert '"type":"Person"' in schema.text
     assert '"fields":[{"name":"age"' in schema.whole
-    with pytest.raises(InvalidSchema, match=r"com\.Person.* not known"):
+    with pytest.raises(InvalidSchema, match=r"unknown type .com\.Person"):
         parse("AVRO", text)
 
 
-def test_normalized_texts_sort_what_has_no_order() -> None:
+def test_normalization_sorts_properties() -> None:
     text = '{"type": "bytes", "x": 1, "scale": 2, "precision": 4, "logicalType": "decimal"}'
     schema = parse("AVRO", text)
     assert schema.text == '{"type":"bytes","x":1,"scale":2,"precision":4,"logicalType":"decimal"}'
@@ -36,27 +36,27 @@ def test_normalized_texts_sort_what_has_no_order() -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("{", "no JSON"),
+        ("{", "not valid JSON"),
         ("{}", "has no type"),
-        ('"number"', "not known"),
+        ('"number"', "unknown type"),
         ('{"type": "record", "name": "A"}', "fields"),
-        ('{"type": "record", "name": "A B", "fields": []}', "no name in Avro"),
+        ('{"type": "record", "name": "A B", "fields": []}', "not a valid Avro name"),
         ('["int", "int"]', "twice"),
-        ("[" * 100_000, "nested too deeply|no JSON"),
+        ("[" * 100_000, "nested too deeply|not valid JSON"),
         ("[" * 300 + "]" * 300, "nested too deeply"),
         (
             '{"type": "record", "name": "A", "fields": [{"name": "a", "type": "int", "default": "1"}]}',
-            "no int",
+            "not a valid int",
         ),
         (" " * 2_000_000, "characters"),
     ],
 )
-def test_an_invalid_schema_is_refused_with_the_reason(text: str, reason: str) -> None:
+def test_invalid_schema_is_rejected_with_the_reason(text: str, reason: str) -> None:
     with pytest.raises(InvalidSchema, match=reason):
         parse("AVRO", text)
 
 
-def test_a_new_field_needs_a_default() -> None:
+def test_new_field_needs_a_default() -> None:
     old = parse("AVRO", PERSON)
     new = parse("AVRO", PERSON.replace("}]", '}, {"name": "city", "type": "string"}]'))
     assert not old.incompatibilities(new)
@@ -66,7 +66,7 @@ def test_a_new_field_needs_a_default() -> None:
     assert "the new schema" in found.message("new", "old").lower()
 
 
-def test_what_older_libraries_took_is_read_again() -> None:
+def test_stored_schema_may_have_invalid_names_and_defaults() -> None:
     fields = '[{"name": "größe", "type": "int", "default": "1"}]'
     text = f'{{"type": "record", "name": "A", "namespace": "my-shop.v1", "fields": {fields}}}'
     assert '"namespace":"my-shop.v1"' in parse("AVRO", text, is_stored=True).text
@@ -75,3 +75,28 @@ def test_what_older_libraries_took_is_read_again() -> None:
             parse("AVRO", text)
         text = text.replace(wrong, right)
     parse("AVRO", text)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"type":"bytes","precision":4,"logicalType":"decimal"}', '"logicalType":"decimal","precision":4}'),
+        (
+            '{"type":"fixed","name":"P","size":16,"a":1,"logicalType":"decimal","precision":38}',
+            '16,"logicalType"',
+        ),
+        ('{"type":"fixed","name":"P","size":16,"a":1,"logicalType":"decimal","precision":39}', '16,"a"'),
+        (
+            '{"type":"fixed","name":"P","size":16,"a":1,"logicalType":"decimal","precision":100000000}',
+            '16,"a"',
+        ),
+        (PERSON.replace('"int"', f'"double", "default": {10**400}'), '"default":"Infinity"'),
+    ],
+)
+def test_normalization_handles_extreme_numbers(text: str, expected: str) -> None:
+    assert expected in parse("AVRO", text).normalized
+
+
+def test_backslash_before_u_is_not_taken_for_an_escape() -> None:
+    text = r'{"type":"int","path":"C:\\u001a\u001A"}'
+    assert parse("AVRO", text).text == text
