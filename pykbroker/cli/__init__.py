@@ -43,10 +43,10 @@ TAKES_NOTHING = errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs a command line; without arguments the process's own. Returns the exit code."""
-    return exit_code_of(lambda: run(list(sys.argv[1:] if arguments is None else arguments)))
+    return exit_code_of(lambda: dispatch(list(sys.argv[1:] if arguments is None else arguments)))
 
 
-def run(arguments: Sequence[str]) -> int:
+def dispatch(arguments: Sequence[str]) -> int:
     """Raises: KeyboardInterrupt."""
     from pykbroker.program_log import settle_process
 

@@ -45,7 +45,6 @@ SAME = {
     "remove": "delete",
     "restore": "import",
     "rm": "delete",
-    "run": "serve",
     "send": "produce",
     "show": "describe",
     "start": "serve",
@@ -111,7 +110,8 @@ class Command(WithExamples):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Raises: UsageError, which tells what may have been meant."""
         own = {name for parameter in self.params for name in parameter.opts}
-        args = [typing_mistakes.with_hyphens(word, own) for word in args]
+        end = args.index("--") if "--" in args else len(args)  # what follows is passed on as it is
+        args = [*(typing_mistakes.with_hyphens(word, own) for word in args[:end]), *args[end:]]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:

@@ -51,7 +51,7 @@ KAFKA_SCRIPTS = [
     if file.startswith("kafka_")
 ]
 """Those that stand in for a script of Kafka's: each has a module."""
-MODULES = {name: f"pykbroker.cli.{name}" for name in (*ASKING, "compile", "dev", "fault", "tls")}
+MODULES = {name: f"pykbroker.cli.{name}" for name in (*ASKING, "compile", "dev", "fault", "run", "tls")}
 MODULES |= {name: f"pykbroker.cli.kafka_scripts.{name.replace('-', '_')}" for name in KAFKA_SCRIPTS}
 MODULES["import"] = "pykbroker.cli.import_records"  # the word is Python's own
 SAME = {

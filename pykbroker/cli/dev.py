@@ -1,4 +1,4 @@
-"""`pykbroker dev`: a broker for tests, and a console in the browser that shows it."""
+"""`pykbroker dev`: the command-line options and the web console. pykbroker/testing/dev.py runs the broker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import click
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
-from pykbroker.cli.serve import READY_FD
+from pykbroker.cli.serve import EMULATE, READY_FD, with_emulation
 from pykbroker.errors import StartError
 from pykbroker.program_log import LEVELS
 from pykbroker.text.addresses import address_of
@@ -25,7 +25,7 @@ PORT = click.IntRange(0, 65535)
 HOST = "127.0.0.1"
 
 
-def checked_address(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
+def validate_address(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
     try:
         address_of(value or "0", host=HOST)
     except ValueError as error:
@@ -36,46 +36,55 @@ def checked_address(context: click.Context, option: click.Parameter, value: str 
 @command("pykbroker dev", "pykbroker dev --control", "pykbroker dev --set num.partitions=3")
 def dev(
     port: int | None = option(
-        "", "Where clients connect; 0 picks one. [as `listeners` says, or 9092]", type=PORT
+        "PORT", "Port for clients; 0 picks a free one. [from `listeners`, or 9092]", type=PORT
     ),
     control: str | None = option(
         "[[HOST:]PORT]",
-        "Where to ask for faults, requests and time: HTTP with JSON. [9090] HOST 0.0.0.0 lets in whoever reaches it.",
+        "Open the HTTP control port for fault injection; without a value, at 9090. It has no authentication."
+        " [off]",
         alone="9090",
-        callback=checked_address,
+        callback=validate_address,
     ),
     console: str | None = option(
         "[HOST:]PORT",
-        "Where a browser finds the console (docs/console.md). [8092, or a free port if that is taken]",
-        callback=checked_address,
+        "Address of the web console (docs/console.md). [8092, or a free port if that is in use]",
+        callback=validate_address,
     ),
     schema_registry: str | None = option(
         "[[HOST:]PORT]",
-        "Where to find a schema registry (docs/registry.md). [8081]",
+        "Start a schema registry (docs/registry.md); without a value, at 8081. [off]",
         alone="8081",
-        callback=checked_address,
+        callback=validate_address,
     ),
-    data_dir: str | None = option("DIR", "Keep the data there, and not in memory."),
-    sets: tuple[str, ...] = option("--set NAME=VALUE", "One setting, by Kafka's name."),
+    data_dir: str | None = option("DIR", "Store the data in this directory instead of in memory."),
+    sets: tuple[str, ...] = option("--set NAME=VALUE", "Set a Kafka setting."),
+    config: str | None = option("FILE", "Read settings from a server.properties."),
+    env_files: tuple[str, ...] = option(
+        "--env-file FILE", "Read KAFKA_* environment variables from this file."
+    ),
+    emulate: str | None = EMULATE,
     ready_fd: int | None = READY_FD,
     log_level: str = option("LEVEL", usual="warning", among=LEVELS),
 ) -> int:
-    """Run a broker for tests, in memory. It fails when `pykbroker fault` asks it to."""
+    """Run an in-memory broker for development and tests.
+
+    With --control, `pykbroker fault` can inject faults into it.
+    """
     gc.disable()  # until the broker is ready, as in `serve`
     from pykbroker.testing.dev import DevPlan, run
 
     program_log.configure(log_level)
-    return run(
-        DevPlan(port, control, sets, data_dir, ready_fd, schema_registry), partial(open_console, console)
-    )
+    sets = with_emulation(sets, emulate)
+    plan = DevPlan(port, control, sets, data_dir, ready_fd, schema_registry, config, env_files)
+    return run(plan, partial(open_console, console))
 
 
 def open_console(address: str | None, broker: Broker, further: FurtherBrokers | None) -> str:
-    """Its link. What it needs is imported when a browser asks for it."""
+    """Open the console's port and return its URL. The console itself is imported at the first request."""
     from pykbroker.cli.web_console.entrance import PORT, Entrance
 
     @cache
-    def find_answers() -> Answers:
+    def create_backend() -> Answers:
         from pykbroker.cli.web_console.answers import Answers
         from pykbroker.cli.web_console.clusters import Clusters
 
@@ -89,8 +98,8 @@ def open_console(address: str | None, broker: Broker, further: FurtherBrokers | 
 
     if address is not None:
         host, port = address_of(address, host=HOST)
-        return Entrance(find_answers, port, host or HOST).url
+        return Entrance(create_backend, port, host or HOST).url
     try:
-        return Entrance(find_answers, PORT).url
+        return Entrance(create_backend, PORT).url
     except StartError:
-        return Entrance(find_answers, 0).url
+        return Entrance(create_backend, 0).url

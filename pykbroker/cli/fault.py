@@ -14,7 +14,9 @@ if TYPE_CHECKING:
 
 
 class Control(Options):
-    control: str = option("[HOST:]PORT", "Where that broker takes faults.", usual="9090")
+    control: str = option(
+        "[HOST:]PORT", "Where that broker takes faults.", usual="9090", envvar="PYKBROKER_CONTROL_URL"
+    )
     broker: str | None = option("NAME", "One that was asked for there by POST /brokers (docs/faults.md).")
 
     @property

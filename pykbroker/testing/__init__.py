@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker as Broker
     from pykbroker.testing.case import KafkaMixin as KafkaMixin
     from pykbroker.testing.cluster import Cluster as Cluster
+    from pykbroker.testing.containers import KafkaContainer as KafkaContainer
+    from pykbroker.testing.containers import RedpandaContainer as RedpandaContainer
     from pykbroker.testing.contents import StoredRecord as StoredRecord
     from pykbroker.testing.faults import Fault as Fault
     from pykbroker.testing.requests import Request as Request
@@ -23,7 +25,9 @@ _MODULES = {
     "Broker": "broker",
     "Cluster": "cluster",
     "Fault": "faults",
+    "KafkaContainer": "containers",
     "KafkaMixin": "case",
+    "RedpandaContainer": "containers",
     "Request": "requests",
     "StoredRecord": "contents",
 }

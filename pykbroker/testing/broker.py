@@ -37,6 +37,8 @@ from pykbroker.testing.programs import LastTest
 from pykbroker.testing.requests import Requests
 
 if TYPE_CHECKING:
+    from pykbroker.config.listeners import ListenerAddress
+    from pykbroker.machine.network import Network
     from pykbroker.registry.registry import Registry
     from pykbroker.testing.decoded import DecodedRecord
 
@@ -70,6 +72,8 @@ class Broker:
     clock: its time, which `clock.advance(days=7)` moves on. requests: what clients have asked. faults: what is to go
     wrong, as `broker.faults.on(api="Produce", nth=3).fail("NOT_LEADER_OR_FOLLOWER")`.
     """
+
+    _network: Network | None = None  # a subclass may restrict it
 
     def __init__(
         self,
@@ -109,7 +113,7 @@ class Broker:
         files = MemoryDisk(now_ms=time.now_ms) if self._data_dir is None else DiskFiles()
         paths = IN_MEMORY if self._data_dir is None else of_data_dir(self._data_dir)
         around = self.faults.around, self._last_test.around, self._connected.around
-        self._lives = Lives(self._settings, paths, files, time, *around)
+        self._lives = Lives(self._settings, paths, files, time, *around, network=self._network)
         self.faults.attach(self._lives, self._ask)
         self._loop = Loop(self._lives.run, time, self._thread)
         self._first_settings = self._server.metadata.image.configs
@@ -122,6 +126,11 @@ class Broker:
     def bootstrap_servers(self) -> str:
         """HOST:PORT, as clients take it."""
         return f"{HOST}:{self._server.ports.sockets[0][1].port}"
+
+    @property
+    def listeners(self) -> list[ListenerAddress]:
+        """The name, host, port and security protocol of each listener."""
+        return [address._replace(port=socket.port) for address, socket in self._server.ports.sockets]
 
     def client_settings(self, library: str = "confluent-kafka", *, user: str | None = None) -> dict[str, Any]:
         """All that a client needs to connect and to log in, as that library takes it: "confluent-kafka" (and whatever else

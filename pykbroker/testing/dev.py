@@ -1,22 +1,22 @@
-"""`pykbroker dev`: a broker for the tests of one machine, whatever they are written in. It keeps nothing, and can fail."""
+"""`pykbroker dev`: an in-memory broker with fault injection, for tests in any language."""
 
 from __future__ import annotations
 
 import gc
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.kraft_quorum import SERVERS, VOTERS, place_of
-from pykbroker.config.loading import load
+from pykbroker.config.loading import listeners_of, load
 from pykbroker.errors import ConfigError
 from pykbroker.machine.announcing import say, tell_ready
 from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
 from pykbroker.program_log import get_logger
-from pykbroker.testing.broker import Broker
+from pykbroker.testing.broker import HOST, Broker
 from pykbroker.text.addresses import address_of
 
 if TYPE_CHECKING:
@@ -24,12 +24,19 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-PORT = 9092
+DEFAULT_PORT = 9092
 
 
 class DevPlan(NamedTuple):
-    """port: None: as the settings say, or 9092. control: HOST:PORT; None: no control port. For both port 0 picks one.
-    data_dir None: all in memory. schema_registry: HOST:PORT; None: it is made when a test asks for it.
+    """The options of `pykbroker dev`.
+
+    Attributes:
+        port: The port of the first listener; 0 picks a free one. None leaves it to `listeners`, or else is 9092.
+        control: [HOST:]PORT of the control port, or None for none.
+        data_dir: None keeps the data in memory.
+        schema_registry: [HOST:]PORT of the registry. With None, it starts when the control port is asked for it.
+        config: The path of a server.properties.
+        env_files: Files of further environment variables.
     """
 
     port: int | None
@@ -38,60 +45,91 @@ class DevPlan(NamedTuple):
     data_dir: str | None = None
     ready_fd: int | None = None
     schema_registry: str | None = None
+    config: str | None = None
+    env_files: Sequence[str] = ()
 
 
-def settings_of(plan: DevPlan) -> dict[str, str]:
-    """Those of the environment and of --set, checked as `serve` does. Raises: ConfigError."""
-    config, _, notes, _ = load(environ=os.environ, sets=plan.sets)
+def read_environment(env_files: Sequence[str], ignored: Collection[str] = ()) -> dict[str, str]:
+    """Return this process's environment without `ignored`, overridden by the files. Raises: StartError."""
+    environ = {name: value for name, value in os.environ.items() if name not in ignored}
+    for path in env_files:
+        from pykbroker.testing.compose.variables import read_env_file
+
+        environ |= read_env_file(path, "--env-file", environ)
+    return environ
+
+
+def load_settings(file: str | None, environ: Mapping[str, str], sets: Sequence[str]) -> dict[str, str]:
+    """Load and check the settings as `serve` does, and drop unknown ones and the log directories. Raises: StartError."""
+    config, _, notes, _ = load(file, environ, sets)
     notes.log(logger)
-    refuse_several(config)
-    dropped = {"log.dirs", "log.dir"} | ({"listeners"} if plan.port is not None else set())
-    known = {name for name in config.given if base_setting(name) is not None} - dropped
+    _reject_multi_node_quorum(config)
+    known = {name for name in config.given if base_setting(name) is not None} - {"log.dirs", "log.dir"}
     return {name: value for name, value in config.given.items() if name in known}
 
 
-def refuse_several(config: BrokerConfig) -> None:
-    """Nodes that know of each other would be clusters of their own, each of them ready. Raises: ConfigError."""
+def settings_of(plan: DevPlan) -> dict[str, str]:
+    """Return the broker's settings. Raises: StartError."""
+    environ = read_environment(plan.env_files)
+    settings = load_settings(plan.config, environ, plan.sets)
+    if plan.schema_registry is not None:
+        from pykbroker.registry.settings import reject_security_variables
+
+        reject_security_variables(environ, "pykbroker dev")
+    if (
+        plan.port is not None and "listeners" in settings
+    ):  # the listeners keep their names, and so their security
+        first, *others = listeners_of(BrokerConfig(settings))
+        settings["listeners"] = ",".join(map(str, [first._replace(host=HOST, port=plan.port), *others]))
+    return settings
+
+
+def _reject_multi_node_quorum(config: BrokerConfig) -> None:
+    """Each node would otherwise report that it is ready, as a cluster of its own. Raises: ConfigError."""
     place = place_of(config)
     name = next((each for each in (VOTERS, SERVERS) if config.listing(each)), VOTERS)
     if place is not None and ("zookeeper.connect" in place.settings or len(config.listing(name)) > 1):
-        fix = "`pykbroker dev` is one broker alone; `pykbroker serve` makes one cluster of these nodes"
+        fix = "this command cannot join other nodes; `pykbroker serve` makes one cluster of these nodes"
         raise ConfigError(name, config.value(name), fix)
 
 
 def run(plan: DevPlan, open_console: Callable[[Broker, FurtherBrokers | None], str]) -> int:
-    """Serves until SIGTERM, Ctrl-C or SIGHUP. open_console: shows the broker and those that tests ask for; returns the link.
+    """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
-    Returns the exit code. Raises: StartError.
+    open_console: starts the web console for the broker and for those started at the control port, and returns its URL.
+
+    Raises: StartError.
     """
     raise_open_files_limit()
     settings = settings_of(plan)
-    with awaited_end() as ends, ExitStack() as stack:
-        broker = stack.enter_context(
-            Broker(settings, port=PORT if plan.port is None else plan.port, data_dir=plan.data_dir)
-        )
-        further, asked_at = None, ""
+    with awaited_end() as exit_codes, ExitStack() as stack:
+        port = DEFAULT_PORT if plan.port is None else plan.port
+        broker = stack.enter_context(Broker(settings, port=port, data_dir=plan.data_dir))
+        further, endpoints = None, ""
         if plan.schema_registry is not None:
-            host, port = address_of(plan.schema_registry, host="127.0.0.1")
-            broker.open_schema_registry(port, host or "127.0.0.1")
-            asked_at = f"; schema registry at {broker.schema_registry_url}"
+            host, port = address_of(plan.schema_registry, host=HOST)
+            broker.open_schema_registry(port, host or HOST)
+            endpoints = f"; schema registry at {broker.schema_registry_url}"
         if plan.control is not None:
-            from pykbroker.testing.control import Control  # HTTP takes long to import
+            from pykbroker.testing.control import Control  # the HTTP server is slow to import
 
-            host, port = address_of(plan.control, host="127.0.0.1")
+            host, port = address_of(plan.control, host=HOST)
             control = stack.enter_context(Control(broker, port, host))
             further = control.further
-            asked_at += f"; faults, requests and time at {control.url}"
-        told = f"pykbroker is ready on {broker.bootstrap_servers}; data in {plan.data_dir or 'memory'}"
-        told += f"; console in the browser at {open_console(broker, further)}{asked_at}"
+            endpoints += f"; faults, requests and time at {control.url}"
+        # Programs parse this line, so its existing parts must not change.
+        line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {plan.data_dir or 'memory'}"
+        if [each.name for each in broker.listeners] != ["PLAINTEXT"]:
+            line += f"; listeners {', '.join(map(str, broker.listeners))}"
+        line += f"; console in the browser at {open_console(broker, further)}{endpoints}"
         gc.freeze()
         gc.enable()
-        say(told)
+        say(line)
         tell_ready(plan.ready_fd, broker.bootstrap_servers)
 
-        def watch() -> None:
+        def exit_when_broker_ends() -> None:
             broker.wait()
-            ends.put(1)
+            exit_codes.put(1)
 
-        threading.Thread(target=watch, daemon=True).start()
-        return ends.get()
+        threading.Thread(target=exit_when_broker_ends, daemon=True).start()
+        return exit_codes.get()

@@ -28,7 +28,16 @@ NAME = re.compile(r"[A-Za-z][A-Za-z0-9._$-]{0,199}")
 
 
 class FurtherBrokers:
+    """The brokers that the control port has started, by name.
+
+    Attributes:
+        permanent: Brokers that are also found by name, but that belong to the caller and are never stopped here.
+        has_started_any: Whether `start` has ever succeeded.
+    """
+
     def __init__(self) -> None:
+        self.permanent: Mapping[str, Broker] = {}
+        self.has_started_any = False
         self._running: dict[str, Broker] = {}  # the one whose use is the longest ago stands first
         self._count = 0
         self._lock = threading.Lock()
@@ -56,6 +65,7 @@ class FurtherBrokers:
         self.end(name)  # first, for the new one may want its port
         passwords = None if users is None else settings_as_text(users)
         broker = Broker(given, sasl=sasl, tls=tls, users=passwords, name=name)
+        self.has_started_any = True
         with self._lock:
             ended = [(name, self._running.pop(name, None))]  # of who asked for the same name meanwhile
             self._running[name] = broker
@@ -79,6 +89,8 @@ class FurtherBrokers:
         """The broker, which is in use by that. Raises: HttpRefusal."""
         with self._lock:
             broker = self._running.pop(name, None)
+            if broker is None and name in self.permanent:
+                return self.permanent[name]
             if broker is None:
                 raise HttpRefusal(404, f"there is no broker {name[:100]!r}; POST /brokers starts one")
             self._running[name] = broker

@@ -20,7 +20,7 @@ from pykbroker.config.paths import DataPaths
 from pykbroker.errors import StartError
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
-from pykbroker.machine.network import SocketNetwork, held
+from pykbroker.machine.network import Network, SocketNetwork, held
 from pykbroker.machine.world import World
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.failing_disk import FailingFiles, SlowThreads, Trouble
@@ -41,13 +41,20 @@ class Lives:
     """server: the broker that runs, or ran last. trouble: with its disk. Raises: StartError, as later `run`."""
 
     def __init__(
-        self, settings: Mapping[str, str], paths: DataPaths, files: Files, clock: Clock, *around: Around
+        self,
+        settings: Mapping[str, str],
+        paths: DataPaths,
+        files: Files,
+        clock: Clock,
+        *around: Around,
+        network: Network | None = None,
     ) -> None:
         self._settings = dict(settings)
         self._paths = paths
         self._disk = files
         self._clock = clock
         self._around = around
+        self._network = network or SocketNetwork()
         self.trouble = Trouble()
         self.is_up = False
         self._life = trio.CancelScope()
@@ -62,7 +69,7 @@ class Lives:
 
     def _make(self) -> Server:
         self._files = FailingFiles(self._disk, self.trouble, self._paths.log_dirs)
-        world = World(self._clock, self._files, SocketNetwork(), SlowThreads(self.trouble))
+        world = World(self._clock, self._files, self._network, SlowThreads(self.trouble))
         return Server(BrokerConfig(self._settings), self._paths, world, around=self._around)
 
     async def run(self, on_ready: Callable[[], None]) -> None:

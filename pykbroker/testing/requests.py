@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -139,12 +139,16 @@ class Request:
 
 
 class Requests:
-    """The latest requests, oldest first. The broker adds to them while a test looks."""
+    """The latest requests, oldest first. The broker adds to them while a test looks.
+
+    on_evict: called with each request that is dropped to make room, or by `clear`.
+    """
 
     def __init__(self) -> None:
         self._all: deque[Request] = deque()
         self._bytes = 0
         self._forgotten = 0
+        self.on_evict: Callable[[Request], object] = lambda request: None
         self._news = threading.Condition()
 
     def add(self, request: Request) -> None:
@@ -152,7 +156,9 @@ class Requests:
             self._all.append(request)
             self._bytes += request.size
             while len(self._all) > MOST_REQUESTS or self._bytes > MOST_BYTES:
-                self._bytes -= self._all.popleft().size
+                oldest = self._all.popleft()
+                self.on_evict(oldest)
+                self._bytes -= oldest.size
                 self._forgotten += 1
             self._news.notify_all()
 
@@ -185,6 +191,8 @@ class Requests:
 
     def clear(self) -> None:
         with self._news:
+            for request in self._all:
+                self.on_evict(request)
             self._forgotten += len(self._all)
             self._all.clear()
             self._bytes = 0

@@ -15,6 +15,19 @@ SECRET = re.compile(
 
 CODE = frozenset({"eval", "exec", "compile", "__import__", "import_module"})
 DATA_THAT_IS_CODE = frozenset({"pickle", "marshal", "shelve", "jsonpickle", "yaml"})
+YAML_PARSER = "pykbroker/testing/compose/yaml_tree.py"
+YAML_WITHOUT_CONSTRUCTORS = {  # these parse text into nodes, and create no other objects
+    *(
+        "compose_all",
+        "SafeLoader",
+        "AliasEvent",
+        "Node",
+        "MappingNode",
+        "SequenceNode",
+        "YAMLError",
+        "MarkedYAMLError",
+    )
+}
 OWN_CODE = {  # files with such a call, and of what they make code
     "pykbroker/api/served_versions.py": "a module of its own table",
     "pykbroker/cli/command_tree.py": "a module of its own table",
@@ -69,5 +82,9 @@ def test_no_setting_and_no_request_becomes_code() -> None:
             case ast.Call(func=ast.Attribute(attr="import_module" | "__import__")):
                 found.add(path)
             case ast.Import(names=[ast.alias(name=name), *_]) | ast.ImportFrom(module=str(name)):
-                assert name.partition(".")[0] not in DATA_THAT_IS_CODE, path
+                if path == YAML_PARSER and name.partition(".")[0] == "yaml":
+                    assert isinstance(node, ast.ImportFrom)
+                    assert {each.name for each in node.names} <= YAML_WITHOUT_CONSTRUCTORS
+                else:
+                    assert name.partition(".")[0] not in DATA_THAT_IS_CODE, path
     assert found == OWN_CODE.keys()

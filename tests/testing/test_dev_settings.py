@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
 from pykbroker.errors import ConfigError
@@ -15,14 +20,14 @@ SEVERAL = {
 
 
 @pytest.mark.parametrize("node", ["1", "2"])
-def test_several_nodes_are_not_several_clusters(monkeypatch: pytest.MonkeyPatch, node: str) -> None:
+def test_multi_node_quorum_is_rejected(monkeypatch: pytest.MonkeyPatch, node: str) -> None:
     for name, value in (SEVERAL | {"KAFKA_NODE_ID": node}).items():
         monkeypatch.setenv(name, value)
     with pytest.raises(ConfigError, match="`pykbroker serve` makes one cluster"):
         settings_of(DevPlan(0, None))
 
 
-def test_one_node_is_a_broker(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_single_voter_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in (
         SEVERAL | {"KAFKA_NODE_ID": "1", "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9093"}
     ).items():
@@ -30,8 +35,41 @@ def test_one_node_is_a_broker(monkeypatch: pytest.MonkeyPatch) -> None:
     assert settings_of(DevPlan(0, None))["broker.id"] == "1"
 
 
-def test_the_settings_of_an_authorizer_arrive() -> None:
-    """They stand in no table of settings."""
+def test_authorizer_settings_are_kept() -> None:
+    """They are not in the table of broker settings."""
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     sets = [f"authorizer.class.name={authorizer}", "super.users=User:ANONYMOUS"]
     assert settings_of(DevPlan(0, None, sets))["super.users"] == "User:ANONYMOUS"
+
+
+def test_port_option_keeps_the_security_of_the_listeners(tmp_path: Path) -> None:
+    (tmp_path / "server.properties").write_text("listeners=SASL_PLAINTEXT://:9093,PLAINTEXT://localhost:9094")
+    (tmp_path / "kafka.env").write_text("KAFKA_NUM_PARTITIONS=3")
+    plan = DevPlan(
+        0, None, config=str(tmp_path / "server.properties"), env_files=[str(tmp_path / "kafka.env")]
+    )
+    assert settings_of(plan) == {
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://localhost:9094",
+        "num.partitions": "3",
+    }
+
+
+def test_ready_line_names_all_listeners() -> None:
+    listeners = (
+        "listeners=A://127.0.0.1:0,B://127.0.0.1:0",
+        "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT",
+    )
+    command = [
+        sys.executable,
+        "-m",
+        "pykbroker",
+        "dev",
+        "--console=0",
+        *(f"--set={each}" for each in listeners),
+    ]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as dev:
+        line = dev.stdout.readline()
+        dev.kill()
+    assert re.match(
+        r"pykbroker is ready on (\S+); data in memory; listeners A://\1, B://127.0.0.1:\d+; ", line
+    )

@@ -25,7 +25,7 @@ def kafka_server_start(
     if not daemon:
         from pykbroker import cli
 
-        return cli.run(arguments)
+        return cli.dispatch(arguments)
     path = os.path.join(os.environ.get("LOG_DIR", ""), OUTPUT)
     try:
         with open(path, "ab") as output:

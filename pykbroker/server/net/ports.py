@@ -116,10 +116,12 @@ def is_name(host: str) -> bool:
 def endpoints_of(
     sockets: BoundSockets, advertised: Sequence[ListenerAddress] | None, host_name: str
 ) -> tuple[Endpoint, ...]:
-    """The advertised addresses, or else those listened on."""
+    """The advertised addresses, or else those listened on. As in Kafka, port 0 stands for the bound port."""
     if advertised is not None:
+        bound = {address.name: sock.port for address, sock in sockets}
         return tuple(
-            Endpoint(each.name, each.host or host_name, each.port, each.protocol) for each in advertised
+            Endpoint(each.name, each.host or host_name, each.port or bound[each.name], each.protocol)
+            for each in advertised
         )
     return tuple(
         Endpoint(

@@ -1,0 +1,101 @@
+"""`pykbroker run`: the command-line options. pykbroker/testing/run.py does the work."""
+
+from __future__ import annotations
+
+import gc
+
+import click
+
+from pykbroker import program_log
+from pykbroker.cli.command_tree import command
+from pykbroker.cli.options import argument, option
+from pykbroker.cli.serve import EMULATE, READY_FD, with_emulation
+from pykbroker.program_log import LEVELS
+
+PORT = click.IntRange(0, 65535)
+
+
+@command(
+    "pykbroker run -- go test ./...",
+    "pykbroker run --brokers 3 --schema-registry -- mvn test",
+    "pykbroker run --compose docker-compose.yml -- npm test",
+    context_settings={"allow_interspersed_args": False},
+)
+def run(
+    command_line: tuple[str, ...] = argument("[-- COMMAND...]"),
+    brokers: int | None = option("N", "Start a cluster of N brokers. [1]", least=1, most=99),
+    port: int | None = option(
+        "PORT",
+        "Port of the first broker; other brokers take the next ports. [from `listeners`, or a free port]",
+        type=PORT,
+    ),
+    schema_registry: int | None = option(
+        "[PORT]",
+        "Start a schema registry and export SCHEMA_REGISTRY_URL. Without PORT, at a free port.",
+        alone="0",
+        type=PORT,
+    ),
+    control: int | None = option(
+        "[PORT]",
+        "Open the HTTP control port for fault injection and export PYKBROKER_CONTROL_URL. Without PORT, at a free port.",
+        alone="0",
+        type=PORT,
+    ),
+    exports: tuple[str, ...] = option(
+        "--export NAME", "Also export the brokers' address as this environment variable."
+    ),
+    emulate: str | None = EMULATE,
+    sets: tuple[str, ...] = option("--set NAME=VALUE", "Set a Kafka setting on every broker."),
+    config: str | None = option("FILE", "Read broker settings from a server.properties."),
+    env_files: tuple[str, ...] = option(
+        "--env-file FILE", "Read KAFKA_* settings from this file; with --compose, read it instead of .env."
+    ),
+    compose_files: tuple[str, ...] = option(
+        "--compose FILE",
+        "Start the Kafka, ZooKeeper, Schema Registry and Redpanda services of a compose file. Repeat it to merge files.",
+    ),
+    profiles: tuple[str, ...] = option("--profile NAME", "Enable a profile of the compose file."),
+    services: tuple[str, ...] = option("--service NAME", "Start only this service and its dependencies."),
+    skipped: tuple[str, ...] = option("--skip NAME", "Do not start this service."),
+    ready_fd: int | None = READY_FD,
+    log_level: str = option("LEVEL", usual="warning", among=LEVELS),
+) -> int:
+    """Run a command, such as a test suite, against temporary brokers.
+
+    The command finds the brokers in KAFKA_BOOTSTRAP_SERVERS and SPRING_KAFKA_BOOTSTRAP_SERVERS. Its exit status becomes
+    that of pykbroker. Without a command, the brokers run until Ctrl-C. See docs/replace-docker.md.
+    """
+    if compose_files:
+        for name, value in {"--brokers": brokers, "--port": port, "--config": config}.items():
+            if value is not None:
+                raise click.UsageError(
+                    f"{name} cannot be used with --compose, because the file defines the brokers."
+                )
+    elif profiles or services or skipped:
+        raise click.UsageError("--profile, --service and --skip need --compose FILE.")
+    for name in exports:
+        if not name or "=" in name:
+            raise click.UsageError(
+                f"--export takes the name of a variable, such as KAFKA_BROKERS, not {name!r}."
+            )
+    gc.disable()  # until the brokers are ready, as in `serve`
+    from pykbroker.testing import run as running
+
+    program_log.configure(log_level)
+    plan = running.RunPlan(
+        command_line,
+        brokers=brokers or 1,
+        port=port,
+        schema_registry=schema_registry,
+        control=control,
+        exports=exports,
+        sets=with_emulation(sets, emulate),
+        config=config,
+        env_files=env_files,
+        compose_files=compose_files,
+        profiles=profiles,
+        services=services,
+        skipped=skipped,
+        ready_fd=ready_fd,
+    )
+    return running.run(plan)

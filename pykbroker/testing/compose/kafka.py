@@ -1,0 +1,159 @@
+"""The settings of a Kafka service, as its image and its start command would produce them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from pykbroker.config.broker import BrokerConfig, base_setting
+from pykbroker.config.environ import setting_name
+from pykbroker.config.image_variables import LOOPBACK
+from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings, listeners_of, load
+from pykbroker.config.start_notes import Notes
+from pykbroker.errors import ConfigError
+from pykbroker.testing.compose.container_files import ContainerFiles
+from pykbroker.testing.compose.images import ALL_IN_ONE, is_well_known, split_image
+from pykbroker.testing.compose.service import Service
+from pykbroker.testing.compose.start_command import StartCommand
+from pykbroker.testing.stack.spec import ScramCredential
+from pykbroker.text.words import list_of
+
+PROPERTIES_FILES = (
+    *MOUNTED_FILES,
+    "/opt/bitnami/kafka/config/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/etc/kafka/docker/server.properties",
+)
+"""Where the images read a mounted server.properties."""
+WORKING_DIRECTORIES = ("", "/opt/kafka/", "/kafka/")
+UNPREFIXED = {
+    "ADVERTISED_HOST": "KAFKA_ADVERTISED_HOST_NAME",
+    "ADVERTISED_HOST_NAME": "KAFKA_ADVERTISED_HOST_NAME",
+    "ADVERTISED_PORT": "KAFKA_ADVERTISED_PORT",
+    "BROKER_ID": "KAFKA_BROKER_ID",
+    "NUM_PARTITIONS": "KAFKA_NUM_PARTITIONS",
+    "ZOOKEEPER_CONNECT": "KAFKA_ZOOKEEPER_CONNECT",
+}
+"""Variables of the Debezium and Spotify images, and of others that follow them."""
+SECURITY_WORDS = re.compile(r"(^|_)(SSL|TLS|SASL|AUTH\w*|ACLS?|JAAS|KEYSTORE)(_|$)")
+SET_ACL = "zookeeper.set.acl"
+REGISTRY_PORT = 8081
+PLACEHOLDERS = {"_{HOSTNAME_COMMAND}": "localhost", "_{PORT_COMMAND}": "0"}
+"""wurstmeister's image computes these. Advertised addresses are replaced anyway."""
+JAAS_TRUST_STORE = re.compile(r"""(ssl\.truststore\.location\s*=\s*)["']?([^"'\s;]+)["']?""")
+
+
+class NodeAddress(NamedTuple):
+    """The address of a ZooKeeper server, a controller or a seed broker. `id` is a controller's node ID, if it is given."""
+
+    host: str
+    port: int
+    id: str | None = None
+
+
+@dataclass
+class BrokerService:
+    """A Kafka or Redpanda service, still with its container's addresses.
+
+    Attributes:
+        settings: Its settings, with paths of this machine.
+        peers: The controllers or seed servers by which it joins a cluster, if it does not use ZooKeeper.
+        peers_key: The setting or flag that names them.
+        registry_port: The container port of its built-in schema registry.
+        sets_zookeeper_acls: zookeeper.set.acl, which is enforced by giving the metadata store no port.
+    """
+
+    service: Service
+    settings: dict[str, str]
+    notes: Notes
+    scram: Sequence[ScramCredential] = ()
+    peers: list[NodeAddress] = field(default_factory=list)
+    peers_key: str = ""
+    registry_port: int | None = None
+    sets_zookeeper_acls: bool = False
+
+    @property
+    def config(self) -> BrokerConfig:
+        return BrokerConfig(self.settings)
+
+
+def read_kafka(service: Service, command: StartCommand, sets: Sequence[str]) -> BrokerService:
+    """Read a Kafka service. sets: NAME=VALUE settings that override the service's. Raises: StartError."""
+    files = service.files
+    environ = {"container": "compose", **service.environment}
+    if not is_well_known(service.image):
+        _reject_unknown_security_variables(service)
+        environ = {UNPREFIXED[name]: environ[name] for name in UNPREFIXED if name in environ} | environ
+    for placeholder, value in PLACEHOLDERS.items():
+        environ = {name: text.replace(placeholder, value) for name, text in environ.items()}
+    named = [folder + command.properties for folder in WORKING_DIRECTORIES] if command.properties else []
+    file = next(filter(files.is_file, (*named, *PROPERTIES_FILES)), None)
+    sets_acls = "true" in [environ.pop(name).lower() for name in [*environ] if setting_name(name) == SET_ACL]
+    loaded = load(None if file in MOUNTED_FILES else file, environ, [*command.overrides, *sets], files=files)
+    settings = _with_host_paths(loaded, files)
+    reject_remote_urls(settings)
+    if command.topics:
+        topics = [*list_of(settings.get("pykbroker.create.topics", "")), *command.topics]
+        settings["pykbroker.create.topics"] = ",".join(topics)
+    broker = BrokerService(service, settings, loaded.notes, command.scram, sets_zookeeper_acls=sets_acls)
+    if split_image(service.image)[1] == ALL_IN_ONE and service.host_ports(REGISTRY_PORT):
+        broker.registry_port = REGISTRY_PORT
+    for key in "controller.quorum.voters", "controller.quorum.bootstrap.servers":
+        if not broker.peers and not settings.get("zookeeper.connect"):
+            broker.peers, broker.peers_key = node_addresses(settings.get(key, ""), 9093), key
+    return broker
+
+
+def _reject_unknown_security_variables(service: Service) -> None:
+    """An unknown image may have its own variables for TLS or SASL. Raises: ConfigError."""
+    for name, value in service.environment.items():
+        is_enabled = value.lower() not in ("", "0", "false", "no")
+        if is_enabled and not name.startswith("KAFKA_") and SECURITY_WORDS.search(name):
+            fix = f"pykbroker does not know how {service.image or 'this image'} applies it; use KAFKA_* variables"
+            raise ConfigError(name, "...", fix)
+
+
+def node_addresses(text: str, default_port: int) -> list[NodeAddress]:
+    """Parse a list of [ID@]HOST[:PORT]."""
+    found = []
+    for entry in list_of(text):
+        node_id, _, address = entry.rpartition("@")
+        host, _, port = address.rpartition("://")[2].partition(":")
+        found.append(
+            NodeAddress(host.lower(), int(port) if port.isdecimal() else default_port, node_id or None)
+        )
+    return found
+
+
+def reject_remote_urls(settings: Mapping[str, str]) -> None:
+    """Reject an OAuth endpoint on another host: it is a container that does not run, or not ours. Raises: ConfigError."""
+    for name, value in settings.items():
+        found = re.match(r"https?://(?:[^/]*@)?([^/:?]*)", value.strip(), re.IGNORECASE)
+        if found and name.lower().replace("_", ".").endswith("endpoint.url") and found[1] not in LOOPBACK:
+            fix = "with --compose, pykbroker connects to loopback only; use a file: URL or a server on localhost"
+            raise ConfigError(name, f"...{found[1]}...", fix)
+
+
+def _with_host_paths(loaded: LoadedSettings, files: ContainerFiles) -> dict[str, str]:
+    """Return the known settings, with each container path replaced by the mounted file. Raises: StartError."""
+    uses_tls = any(each.protocol.endswith("SSL") for each in listeners_of(loaded.config))
+    settings = {}
+    for name, value in loaded.config.given.items():
+        origin = loaded.origins.get(name, name)
+        if base_setting(name) is None or name in ("log.dir", "log.dirs"):
+            continue
+        if name.endswith(".location") and value:
+            if not uses_tls and not name.startswith("zookeeper.") and not files.exists(value):
+                continue  # Kafka does not open the key stores either unless a listener uses TLS
+            value = files.require(value, origin)
+        elif name.endswith(".url") and value.startswith("file:"):
+            value = Path(files.require(value.removeprefix("file:"), origin)).as_uri()
+        elif name.endswith("sasl.jaas.config"):
+            for found in JAAS_TRUST_STORE.finditer(value):
+                path = files.require(found[2], origin).replace("\\", "/")
+                value = value.replace(found[0], f'{found[1]}"{path}"')
+        settings[name] = value
+    return settings

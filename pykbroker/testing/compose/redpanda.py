@@ -1,0 +1,181 @@
+"""Translate the flags of `redpanda start`, and a mounted redpanda.yaml or .bootstrap.yaml, into Kafka settings."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from pykbroker.config.authorizer import SUPPORTED_CLASSES
+from pykbroker.config.jaas import SCRAM_MODULE
+from pykbroker.config.loading import load
+from pykbroker.errors import ConfigError
+from pykbroker.testing.compose.document import as_list, checking_syntax
+from pykbroker.testing.compose.kafka import REGISTRY_PORT, BrokerService, NodeAddress, node_addresses
+from pykbroker.testing.compose.service import Service
+from pykbroker.testing.compose.start_command import StartCommand, option_values
+from pykbroker.testing.compose.yaml_tree import parse_yaml
+from pykbroker.testing.stack.spec import ScramCredential
+from pykbroker.text.words import list_of
+
+NODE_FILE, BOOTSTRAP_FILE = "/etc/redpanda/redpanda.yaml", "/etc/redpanda/.bootstrap.yaml"
+KAFKA_PORT, RPC_PORT = 9092, 33145
+KAFKA_NAMES = {
+    "auto_create_topics_enabled": "auto.create.topics.enable",
+    "default_topic_partitions": "num.partitions",
+    "default_topic_replications": "default.replication.factor",
+    "group_initial_rebalance_delay": "group.initial.rebalance.delay.ms",
+    "group_max_session_timeout_ms": "group.max.session.timeout.ms",
+    "group_min_session_timeout_ms": "group.min.session.timeout.ms",
+    "kafka_batch_max_bytes": "message.max.bytes",
+    "log_cleanup_policy": "log.cleanup.policy",
+    "log_message_timestamp_type": "log.message.timestamp.type",
+    "log_retention_ms": "log.retention.ms",
+    "log_segment_size": "log.segment.bytes",
+    "node_id": "broker.id",
+    "rack": "broker.rack",
+    "retention_bytes": "log.retention.bytes",
+}
+"""Redpanda's properties that Kafka has under another name."""
+SECURITY_WORDS = re.compile(r"sasl|tls|auth|oidc|kerberos|gssapi|scram|fips|acl")
+UNUSED_SECTIONS = ("rpk", "pandaproxy", "schema_registry_client", "redpanda.admin", "redpanda.rpc_server")
+"""They configure clients, and ports that are never opened here."""
+INTERNAL_USER = "pykbroker-internal"
+INTERNAL_PASSWORD = secrets.token_hex(16)
+"""Redpanda's nodes do not talk to each other through a Kafka listener. Here they do, so they need an account."""
+
+
+def read_redpanda(service: Service, command: StartCommand, sets: Sequence[str]) -> BrokerService:
+    """Read a Redpanda service. sets: NAME=VALUE settings that override the service's. Raises: StartError."""
+    # A list item may hold both the flag and its value: `- --smp 1`.
+    words = [
+        part for word in command.redpanda for part in (word.split(None, 1) if word[:2] == "--" else [word])
+    ]
+    with checking_syntax(service.command_key):
+        properties = _properties(service, words)
+        listeners = _listeners(words, "--kafka-addr", properties.pop("redpanda.kafka_api", None), KAFKA_PORT)
+        registry = _listeners(
+            words,
+            "--schema-registry-addr",
+            properties.pop("schema_registry.schema_registry_api", None),
+            REGISTRY_PORT,
+        )
+        seeds = [
+            NodeAddress(each.get("host", each)["address"].lower(), RPC_PORT)
+            for each in as_list(properties.pop("redpanda.seed_servers", None))
+        ]
+        settings, scram = _security(service, properties, listeners)
+    if any(each.get("authentication_method", "none") != "none" for each in registry):
+        raise ConfigError("schema_registry_api", "...", "authentication_method is not supported; remove it")
+    settings["listeners"] = ",".join(f"{each['name']}://:{each['port']}" for each in listeners)
+    settings["auto.create.topics.enable"] = "true"  # the image runs in developer mode
+    for name, value in properties.items():
+        if (kafka_name := KAFKA_NAMES.get(name.removeprefix("redpanda."))) is not None:
+            settings[kafka_name] = str(value)
+        elif SECURITY_WORDS.search(name) and _is_enabled(value) and not name.startswith(UNUSED_SECTIONS):
+            raise ConfigError(name, "...", "this security setting of Redpanda is not supported; remove it")
+    for node_id in option_values(words, "--node-id"):
+        settings["broker.id"] = node_id
+    advertised = _listeners(words, "--advertise-kafka-addr", None, None)
+    known = {each["name"] for each in listeners}
+    if named := [
+        f"{each['name']}://{each['address']}:{each['port']}" for each in advertised if each["name"] in known
+    ]:
+        settings["advertised.listeners"] = ",".join(named)
+    loaded = load(sets=[*(f"{name}={value}" for name, value in settings.items()), *sets])
+    seeds = node_addresses(",".join(option_values(words, "--seeds", "-s")), RPC_PORT) or seeds
+    ports = [int(each["port"]) for each in registry]
+    registry_port = next((port for port in ports if service.host_ports(port)), None)
+    return BrokerService(
+        service, dict(loaded.config.given), loaded.notes, scram, seeds, "--seeds", registry_port
+    )
+
+
+def _properties(service: Service, words: Sequence[str]) -> dict[str, Any]:
+    """Return the properties of the files and of `--set` by their dotted names, such as redpanda.enable_sasl."""
+    properties: dict[str, Any] = {}
+    given = option_values(words, "--config")
+    for path, section in (given[-1] if given else NODE_FILE, ""), (BOOTSTRAP_FILE, "redpanda."):
+        if service.files.is_file(path) or path in given:
+            for document in parse_yaml(service.files.read_text(path, "--config"), path):
+                properties.update(_flattened(section, document or {}))
+    for assignment in option_values(words, "--set"):
+        name, _, text = assignment.strip("\"'").partition("=")
+        (value,) = parse_yaml(text, f"--set {name}") or [None]
+        properties.update(_flattened("", {name if "." in name else f"redpanda.{name}": value}))
+    return properties
+
+
+def _flattened(prefix: str, tree: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+    for name, value in tree.items():
+        if isinstance(value, dict) and "." not in prefix + name:
+            yield from _flattened(f"{name}.", value)
+        else:
+            yield prefix + name, value
+
+
+def _is_enabled(value: Any) -> bool:
+    if isinstance(value, list):
+        return any(map(_is_enabled, value))
+    if isinstance(value, dict):
+        return _is_enabled(value.get("enabled", "true" if value else None))
+    return value is not None and value.lower() not in ("", "false", "none", "disabled")
+
+
+def _listeners(
+    words: Sequence[str], flag: str, configured: Any, default_port: int | None
+) -> list[dict[str, str]]:
+    """Return listeners in the form of redpanda.yaml. The flag, `[NAME://]HOST:PORT[|METHOD],...`, overrides the file."""
+    in_file = [each | {"name": (each.get("name") or "PLAINTEXT").upper()} for each in as_list(configured)]
+    found = []
+    for entry in list_of(",".join(option_values(words, flag))):
+        entry, _, method = entry.partition("|")
+        name, _, address = entry.rpartition("://")
+        host, _, port = (
+            address.rpartition(":") if ":" in address else (address, "", str(default_port or KAFKA_PORT))
+        )
+        listener = {"name": name.upper() or "PLAINTEXT", "address": host, "port": str(int(port))}
+        inherited: dict[str, str] = next((each for each in in_file if each["name"] == listener["name"]), {})
+        found.append(inherited | listener | ({"authentication_method": method} if method else {}))
+    return found or in_file or ([{"name": "PLAINTEXT", "port": str(default_port)}] if default_port else [])
+
+
+def _security(
+    service: Service, properties: dict[str, Any], listeners: list[dict[str, str]]
+) -> tuple[dict[str, str], list[ScramCredential]]:
+    """Consume the SASL and authorization properties. Return their settings and users. Raises: ConfigError."""
+    has_sasl = _is_enabled(properties.pop("redpanda.enable_sasl", None))
+    authorization = properties.pop("redpanda.kafka_enable_authorization", None)
+    super_users = as_list(properties.pop("redpanda.superusers", None))
+    if (mechanisms := as_list(properties.pop("redpanda.sasl_mechanisms", "SCRAM"))) != ["SCRAM"]:
+        raise ConfigError("sasl_mechanisms", mechanisms, "only SCRAM is supported for a Redpanda service")
+    protocols = {}
+    for listener in listeners:
+        method = listener.get("authentication_method") or ("sasl" if has_sasl else "none")
+        if method not in ("sasl", "none"):
+            raise ConfigError("authentication_method", method, "only sasl and none are supported")
+        uses_sasl = method == "sasl" or (has_sasl and authorization is None)
+        protocols[listener["name"]] = "SASL_PLAINTEXT" if uses_sasl else "PLAINTEXT"
+    settings = {
+        "listener.security.protocol.map": ",".join(f"{name}:{each}" for name, each in protocols.items())
+    }
+    authorizes = has_sasl if authorization is None else _is_enabled(authorization)
+    if authorizes:
+        settings["authorizer.class.name"] = SUPPORTED_CLASSES[0]
+        settings["super.users"] = ";".join(f"User:{name}" for name in (*super_users, INTERNAL_USER))
+    secured = [name for name, protocol in protocols.items() if protocol != "PLAINTEXT"]
+    if not secured:
+        return settings, []
+    settings |= {
+        "inter.broker.listener.name": secured[0],
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512",
+        "sasl.jaas.config": f'{SCRAM_MODULE} required username="{INTERNAL_USER}" password="{INTERNAL_PASSWORD}";',
+    }
+    users = [ScramCredential(INTERNAL_USER, "SCRAM-SHA-256", INTERNAL_PASSWORD)]
+    if bootstrap_user := service.environment.get("RP_BOOTSTRAP_USER"):
+        found = re.fullmatch(r"([^:]+):([^:]+)(?::(SCRAM-SHA-(?:256|512)))?", bootstrap_user)
+        if found is None:
+            raise ConfigError("RP_BOOTSTRAP_USER", "[hidden]", "expected USER:PASSWORD[:SCRAM-SHA-512]")
+        users.append(ScramCredential(found[1], found[3] or "SCRAM-SHA-256", found[2]))
+    return settings, users

@@ -1,0 +1,89 @@
+"""The settings of a Schema Registry service, and the cluster that it stores its schemas in."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from pykbroker.config.listeners import PROTOCOLS
+from pykbroker.config.loading import listeners_of
+from pykbroker.errors import ConfigError
+from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
+from pykbroker.testing.compose.clusters import ZOOKEEPER_PORT, Groups, ServiceCluster, find_service
+from pykbroker.testing.compose.kafka import BrokerService, node_addresses, reject_remote_urls
+from pykbroker.testing.compose.redpanda import INTERNAL_USER
+from pykbroker.testing.compose.service import Service
+from pykbroker.testing.compose.start_command import StartCommand
+from pykbroker.testing.stack.spec import RegistrySpec
+
+SERVERS, ZOOKEEPER = (
+    "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS",
+    "SCHEMA_REGISTRY_KAFKASTORE_CONNECTION_URL",
+)
+BITNAMI_SERVERS = "SCHEMA_REGISTRY_KAFKA_BROKERS"
+
+
+def read_registry(service: Service, command: StartCommand) -> RegistrySettings:
+    """Raises: StartError."""
+    variables = dict(service.environment)
+    if BITNAMI_SERVERS in variables:
+        variables.setdefault(SERVERS, variables.pop(BITNAMI_SERVERS))
+    if SERVERS in variables:  # files often write a listener's name in place of its protocol
+        variables[SERVERS] = re.sub(rf"\b(?!(?:{'|'.join(PROTOCOLS)})://)\w+://", "", variables[SERVERS])
+    # Old registries found their brokers through ZooKeeper. `find_cluster` does that here.
+    through_zookeeper = (
+        "zookeeper.invalid:9092" if ZOOKEEPER in variables and SERVERS not in variables else None
+    )
+    variables.pop(ZOOKEEPER, None)
+    reject_remote_urls({name: value for name, value in variables.items() if "KAFKASTORE" in name})
+    file = command.properties and service.files.require(command.properties, service.command_key)
+    options = CommandLine(config=file, bootstrap_server=through_zookeeper)
+    settings = read_settings(
+        variables, options, host_path=lambda path: service.files.require(path, "the file")
+    )
+    reject_remote_urls(settings.way.client.values)
+    return settings
+
+
+def builtin_registry(node: BrokerService, port: int) -> RegistrySpec:
+    """Describe the schema registry that is part of a broker's image. Raises: StartError."""
+    listeners = listeners_of(node.config)
+    store = {}
+    if node.scram and node.scram[0].user == INTERNAL_USER:  # Redpanda with SASL
+        listener = next(each for each in listeners if each.protocol != "PLAINTEXT")
+        store = {
+            "SASL_MECHANISM": node.scram[0].mechanism,
+            "SASL_JAAS_CONFIG": node.settings["sasl.jaas.config"],
+        }
+    else:
+        listener = min(listeners, key=lambda each: each.protocol != "PLAINTEXT")
+    store["SECURITY_PROTOCOL"] = listener.protocol
+    variables = {f"SCHEMA_REGISTRY_KAFKASTORE_{name}": value for name, value in store.items()}
+    return RegistrySpec(node.service.name, listener.name, read_settings(variables, CommandLine(port=port)))
+
+
+def find_cluster(
+    service: Service,
+    settings: RegistrySettings,
+    clusters: Sequence[ServiceCluster],
+    zookeepers: Sequence[Service],
+    groups: Groups,
+) -> tuple[ServiceCluster, str]:
+    """Return the registry's cluster, and the name of the listener that it connects to. Raises: ConfigError."""
+    addresses = node_addresses(settings.way.servers, 9092)
+    brokers = [node.service for cluster in clusters for node in cluster.nodes]
+    found = [find_service(each, brokers) for each in addresses if each.host != "zookeeper.invalid"]
+    servers = node_addresses(service.environment.get(ZOOKEEPER, "").partition("/")[0], ZOOKEEPER_PORT)
+    ensembles = {groups.root(server.name) for each in servers if (server := find_service(each, zookeepers))}
+    protocol, ports = settings.way.client.protocol, {each.port for each in addresses}
+    for cluster in clusters:
+        for node in cluster.nodes:
+            if node.service in found or (cluster.ensemble and groups.root(cluster.ensemble) in ensembles):
+                listeners = [each for each in listeners_of(node.config) if each.protocol == protocol]
+                if listeners:
+                    return cluster, min(listeners, key=lambda each: each.port not in ports).name
+    key = next(
+        (each for each in (SERVERS, BITNAMI_SERVERS, ZOOKEEPER) if each in service.environment), SERVERS
+    )
+    fix = f"no broker service that is started has a {protocol} listener there, and pykbroker connects to no other host"
+    raise ConfigError(key, service.environment.get(key, settings.way.servers), fix)

@@ -1,0 +1,157 @@
+"""`pykbroker run`: start a stack, run a command against it, and stop the stack."""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+import threading
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, NamedTuple
+
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.machine.announcing import say, tell_ready
+from pykbroker.machine.foreground import run_in_foreground
+from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+from pykbroker.program_log import tell
+from pykbroker.testing.dev import load_settings, read_environment
+from pykbroker.testing.stack.running import Stack
+from pykbroker.testing.stack.spec import StackSpec, spec_of_options
+
+if TYPE_CHECKING:
+    from pykbroker.testing.broker import Broker
+    from pykbroker.testing.control import Control
+
+BOOTSTRAP_VARIABLES = (
+    "KAFKA_BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_BOOTSTRAP_SERVERS",
+    "PYKBROKER_BOOTSTRAP_SERVER",
+)
+REGISTRY_VARIABLE = "SCHEMA_REGISTRY_URL"
+CONTROL_VARIABLE = "PYKBROKER_CONTROL_URL"
+NOT_EXECUTABLE, NOT_FOUND = 126, 127  # as in a shell
+
+
+class RunPlan(NamedTuple):
+    """The options of `pykbroker run`; see its help. A port of 0 is a free one, and None means that nothing is started."""
+
+    command: Sequence[str]
+    brokers: int = 1
+    port: int | None = None
+    schema_registry: int | None = None
+    control: int | None = None
+    exports: Sequence[str] = ()
+    sets: Sequence[str] = ()
+    config: str | None = None
+    env_files: Sequence[str] = ()
+    compose_files: Sequence[str] = ()
+    profiles: Sequence[str] = ()
+    services: Sequence[str] = ()
+    skipped: Sequence[str] = ()
+    ready_fd: int | None = None
+
+
+def report(line: str) -> None:
+    """Write to standard error; standard output belongs to the command."""
+    tell(sys.stderr, f"pykbroker: {line}")
+
+
+def run(plan: RunPlan) -> int:
+    """Return the command's exit status. Without a command, serve until SIGTERM, Ctrl-C or SIGHUP. Raises: StartError."""
+    spec = _compose_spec(plan) if plan.compose_files else _options_spec(plan)
+    if plan.schema_registry is not None:
+        spec.clusters[0].add_registry(plan.schema_registry)
+    with ExitStack() as cleanup:
+        stack = Stack(spec)
+        cleanup.callback(stack.stop)
+        variables = dict.fromkeys((*BOOTSTRAP_VARIABLES, *plan.exports), stack.bootstrap_servers)
+        if stack.registry_urls:
+            variables[REGISTRY_VARIABLE] = stack.registry_urls.get("") or next(
+                iter(stack.registry_urls.values())
+            )
+        control = None
+        if plan.control is not None:
+            control = cleanup.enter_context(_open_control(stack, spec, plan.control))
+            variables[CONTROL_VARIABLE] = control.url
+        gc.freeze()
+        gc.enable()
+        if not plan.command:
+            return _serve(stack, plan.ready_fd)
+        tell_ready(plan.ready_fd, stack.bootstrap_servers)
+        try:
+            status = run_in_foreground(plan.command, os.environ | variables, raise_open_files_limit)
+        except OSError as error:
+            if isinstance(error, FileNotFoundError):
+                raise StartError(f"{plan.command[0]}: command not found", NOT_FOUND) from None
+            raise StartError(f"{plan.command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+    if not stack.activity.has_clients and not (control and control.further.has_started_any):
+        report(
+            f"warning: no client sent a request to {stack.bootstrap_servers}, so the command may have used another "
+            "broker; read KAFKA_BOOTSTRAP_SERVERS in your tests, or give them the address with --export NAME or --port"
+        )
+    if status and (failed := stack.activity.failed_requests()):
+        report(
+            f"the command exited with status {status}; these requests got errors, which clients may have retried:"
+        )
+        for line in failed:
+            tell(sys.stderr, f"  {line}")
+    return status
+
+
+def _options_spec(plan: RunPlan) -> StackSpec:
+    environ = read_environment(plan.env_files, ignored=(*BOOTSTRAP_VARIABLES, *plan.exports))
+    if plan.schema_registry is not None:
+        from pykbroker.registry.settings import reject_security_variables
+
+        reject_security_variables(environ, "pykbroker run")
+    return spec_of_options(load_settings(plan.config, environ, plan.sets), plan.brokers, plan.port)
+
+
+def _compose_spec(plan: RunPlan) -> StackSpec:
+    from pykbroker.testing.compose.document import load_project  # imports PyYAML
+    from pykbroker.testing.compose.plan import Plan, describe_omissions, select
+    from pykbroker.testing.compose.service import services_of
+
+    project = load_project(plan.compose_files, os.environ, plan.env_files)
+    services = services_of(project)
+    profiles = plan.profiles or project.variables.get("COMPOSE_PROFILES", "").split(",")
+    compose = Plan(select(services, plan.services, profiles, plan.skipped), plan.sets)
+    for line in describe_omissions(services, compose):
+        report(line)
+    if not compose.spec.clusters:
+        known = sorted({profile for each in services for profile in each.profiles})
+        hint = f"; enable one of its profiles with --profile: {', '.join(known)}" if known else ""
+        raise StartError(
+            f"{plan.compose_files[0]} has no Kafka or Redpanda broker to start{hint}", ExitCode.CONFIG
+        )
+    return compose.spec
+
+
+def _open_control(stack: Stack, spec: StackSpec, port: int) -> Control:
+    """The control port addresses the first broker. If there are several, each is also available at /brokers/NAME."""
+    from pykbroker.testing.control import Control  # the HTTP server is slow to import
+
+    control = Control(stack.brokers[spec.clusters[0].brokers[0].name], port)
+    if len(stack.brokers) > 1:
+        control.further.permanent = stack.brokers
+    stack.addresses.append(("control port", control.url))
+    return control
+
+
+def _serve(stack: Stack, ready_fd: int | None) -> int:
+    raise_open_files_limit()
+    with awaited_end() as exit_codes:
+        say(f"pykbroker is ready on {stack.bootstrap_servers}; data in memory")
+        width = max(len(name) for name, _ in stack.addresses)
+        for name, address in stack.addresses:
+            say(f"  {name:{width}}  {address}")
+        tell_ready(ready_fd, stack.bootstrap_servers)
+
+        def exit_when_it_ends(broker: Broker) -> None:
+            broker.wait()
+            exit_codes.put(1)
+
+        for broker in stack.brokers.values():
+            threading.Thread(target=exit_when_it_ends, args=(broker,), daemon=True).start()
+        return exit_codes.get()

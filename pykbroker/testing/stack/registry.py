@@ -1,0 +1,47 @@
+"""Start a schema registry of a stack."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pykbroker.client.connection import Connect, Habits, way_in
+from pykbroker.client.settings import CHECKS_HOST, ClientSettings
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.registry.refusals import Refused
+from pykbroker.registry.registry import Registry, Way
+from pykbroker.testing.broker import HOST, Broker
+from pykbroker.testing.requests import ONLOOKER
+from pykbroker.testing.stack.activity import Activity
+from pykbroker.testing.stack.spec import RegistrySpec
+
+TIMEOUT_S = 60.0
+
+
+def start_registry(
+    spec: RegistrySpec, brokers: Sequence[Broker], is_alone: bool, activity: Activity
+) -> Registry:
+    """Start a registry, and return it when it has read its topic. Raises: StartError."""
+    settings = spec.settings
+    ports = [each.port for broker in brokers for each in broker.listeners if each.name == spec.listener]
+    # The certificate is still verified, but not its host name: the brokers are in this process, whatever it names.
+    client = ClientSettings(settings.way.client.values | {CHECKS_HOST: ""})
+
+    def connector(habits: Habits) -> Connect:
+        connect = way_in(client, habits)
+        return lambda _host, port: connect(HOST, port)
+
+    def before_request(method: str, _path: str) -> None:
+        activity.has_clients = True
+        brokers[0].faults.meet_registry(method)
+
+    # With this client ID, the registry's own requests neither count as a client's nor meet injected faults.
+    way = Way(",".join(f"{HOST}:{port}" for port in ports), client, ONLOOKER, connector)
+    way.reach().close()  # reports wrong credentials at once
+    options = settings.options._replace(advertised_host=None, advertised_port=None)
+    registry = Registry(way, settings.listeners, is_alone, settings.authenticator, before_request, options)
+    try:
+        registry.ready(TIMEOUT_S)
+    except Refused as error:
+        registry.close()
+        raise StartError(f"the schema registry did not become ready: {error}", ExitCode.UNAVAILABLE) from None
+    return registry

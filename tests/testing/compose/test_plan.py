@@ -1,0 +1,257 @@
+"""From services to clusters on loopback."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+import trio
+import trustme
+
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.failure import NotReached
+from pykbroker.client.settings import ClientSettings
+from pykbroker.errors import StartError
+from pykbroker.testing.compose.images import kafka_release
+from pykbroker.testing.compose.plan import Plan, describe_omissions
+from pykbroker.testing.compose.service import Service
+from pykbroker.testing.stack.network import LoopbackNetwork
+from pykbroker.testing.stack.running import Stack
+from tests.testing.compose.conftest import Load
+from tests.testing.test_run import free_port
+from wire.messages.metadata import MetadataRequest
+
+
+def plan_of(services: dict[str, Service]) -> Plan:
+    return Plan([*services.values()])
+
+
+@contextmanager
+def running(services: dict[str, Service]) -> Iterator[Stack]:
+    stack = Stack(plan_of(services).spec)
+    try:
+        yield stack
+    finally:
+        stack.stop()
+
+
+def advertised(address: str, **settings: str) -> dict[int, str]:
+    client = ClientSettings({name.replace("_", "."): value for name, value in settings.items()})
+    with Cluster.reach(address, client) as cluster:
+        return {
+            each.node_id: f"{each.host}:{each.port}"
+            for each in cluster.metadata(MetadataRequest(topics=[])).brokers
+        }
+
+
+@pytest.mark.parametrize(
+    ("image", "release"),
+    [
+        ("apache/kafka:3.9.1", (3, 9)),
+        ("docker.io/apache/kafka-native:4.1.0@sha256:00", (4, 1)),
+        ("confluentinc/cp-kafka:5.5.3", (2, 5)),
+        ("confluentinc/cp-kafka:6.2.1", (2, 8)),
+        ("confluentinc/cp-server:7.6.0.arm64", (3, 6)),
+        ("confluentinc/confluent-local:8.1.0", (4, 1)),
+        ("bitnami/kafka:3.4.1-debian-11-r0", (3, 4)),
+        ("bitnamilegacy/kafka:3", (3, 9)),
+        ("bitnami/kafka", (4, 0)),
+        ("wurstmeister/kafka:2.13-2.7.1", (2, 7)),
+        ("wurstmeister/kafka:latest", (2, 8)),
+        ("quay.io/strimzi/kafka:0.40.0-kafka-3.7.0", (3, 7)),
+        ("debezium/kafka:2.5", None),
+    ],
+)
+def test_release_comes_from_the_image_tag(image: str, release: object) -> None:
+    assert kafka_release(image, uses_zookeeper=False) == release
+
+
+def test_zookeeper_cluster_with_a_registry(load: Load) -> None:
+    first, second = free_port(), free_port()
+    services = load(f"""
+        x-kafka: &kafka
+          KAFKA_ZOOKEEPER_CONNECT: zk:2181/kafka
+          KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
+          KAFKA_CREATE_TOPICS: "orders:1:2"
+        services:
+          zookeeper: {{image: zookeeper, hostname: zk, ports: ["2181"]}}
+          a:
+            image: confluentinc/cp-kafka
+            ports: ["{first}:9092", "{second}:9092", "9999:9999"]
+            environment: {{<<: *kafka, KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://a:29092,HOST://a.invalid:9092"}}
+          b:
+            image: confluentinc/cp-kafka
+            environment: {{<<: *kafka, KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://b:29092,HOST://b:9092"}}
+          registry:
+            image: confluentinc/cp-schema-registry
+            environment: {{SCHEMA_REGISTRY_KAFKASTORE_CONNECTION_URL: "zk:2181", SCHEMA_REGISTRY_HOST_NAME: registry}}
+          setup: {{image: confluentinc/cp-kafka, command: "kafka-topics --create --topic other"}}
+          app: {{image: app, env_file: missing.env, environment: ["A=${{REQUIRED:?}}"]}}
+    """)
+    assert describe_omissions([*services.values()], plan_of(services)) == [
+        "services not started: setup, app",
+        "published ports not opened: a:9999",
+    ]
+    with running(services) as stack:
+        assert stack.bootstrap_servers == f"127.0.0.1:{first}"
+        brokers = advertised(f"127.0.0.1:{second}")
+        assert (sorted(brokers), brokers[1001]) == ([1001, 1002], f"localhost:{first}")
+        assert ("orders" in stack.brokers["b"].topics, [*stack.registry_urls]) == (True, ["registry"])
+        assert all("127.0.0.1:" in address for _, address in stack.addresses)
+        with socket.create_connection(
+            ("127.0.0.1", int(dict(stack.addresses)["zookeeper"].split(":")[1]))
+        ) as zookeeper:
+            zookeeper.sendall(b"ruok")
+            assert zookeeper.recv(4) == b"imok"
+
+
+def test_kraft_nodes_are_grouped_by_their_voters(load: Load) -> None:
+    def node(name: str, number: int, roles: str, voters: str) -> str:
+        settings = f"KAFKA_NODE_ID: {number}, KAFKA_PROCESS_ROLES: '{roles}', KAFKA_CONTROLLER_QUORUM_VOTERS: '{voters}'"
+        return f"\n{name}: {{image: 'apache/kafka:3.8.0', environment: {{{settings}}}}}"
+
+    alone = [node(name, 1, "broker,controller", "1@localhost:9093") for name in "de"]
+    text = (
+        node("c", 9, "controller", "9@c:9093")
+        + node("a", 1, "broker", "9@c:9093")
+        + node("b", 2, "broker", "9@c:9093")
+    )
+    spec = plan_of(load(text + "".join(alone))).spec
+    assert [[each.name for each in cluster.brokers] for cluster in spec.clusters] == [
+        ["a", "b"],
+        ["d"],
+        ["e"],
+    ]
+    assert [store.ports for store in spec.stores] == [{}]
+    assert spec.clusters[0].brokers[0].settings["pykbroker.emulate"] == "3.8"
+
+
+@pytest.mark.parametrize("certified_name", ["a", "elsewhere"])
+def test_inter_broker_tls_verifies_the_service_name(load: Load, certified_name: str, tmp_path: Path) -> None:
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    authority.issue_cert(certified_name, "b").private_key_and_cert_chain_pem.write_to_path(
+        tmp_path / "key.pem"
+    )
+    stores = "KAFKA_SSL_KEYSTORE_LOCATION: /certs/key.pem, KAFKA_SSL_TRUSTSTORE_LOCATION: /certs/ca.pem"
+    common = (
+        f"{stores}, KAFKA_SSL_KEYSTORE_TYPE: PEM, KAFKA_SSL_TRUSTSTORE_TYPE: PEM, KAFKA_ZOOKEEPER_CONNECT: zk"
+    )
+    brokers = [
+        f"\n{name}: {{image: apache/kafka, volumes: ['.:/certs'],"
+        f" environment: {{{common}, KAFKA_ADVERTISED_LISTENERS: 'SSL://{name}:9093'}}}}"
+        for name in "ba"
+    ]
+    services = load("\nzk: {image: zookeeper}" + "".join(brokers))
+    if certified_name == "a":
+        with running(services) as stack:
+            assert [each.protocol for each in stack.brokers["a"].listeners] == ["SSL"]
+    else:
+        with pytest.raises(
+            StartError, match=r"^b: cannot use the inter-broker listener of broker 1002.*certificate"
+        ):
+            Stack(plan_of(services).spec)
+
+
+def test_redpanda_with_sasl_and_its_registry(load: Load) -> None:
+    text = """
+        redpanda:
+          image: redpandadata/redpanda:v24.1.1
+          command:
+            - redpanda start
+            - --kafka-addr internal://0.0.0.0:9092,external://0.0.0.0:19092
+            - --schema-registry-addr internal://0.0.0.0:8081,external://0.0.0.0:18081
+            - --node-id=7
+            - --set
+            - redpanda.default_topic_partitions=4
+          ports: ["19092", "18081"]
+          environment: {RP_BOOTSTRAP_USER: "admin:secret"}
+          volumes: ["./bootstrap.yml:/etc/redpanda/.bootstrap.yaml"]
+    """
+    services = load(text, files={"bootstrap.yml": "enable_sasl: true\nsuperusers: [admin]"})
+    assert plan_of(services).spec.clusters[0].brokers[0].settings["num.partitions"] == "4"
+    with running(services) as stack:
+        assert stack.brokers["redpanda"].listeners[0].name == "EXTERNAL"
+        admin = {
+            "security_protocol": "SASL_PLAINTEXT",
+            "sasl_mechanism": "SCRAM-SHA-256",
+            "sasl_username": "admin",
+        }
+        assert [*advertised(stack.bootstrap_servers, **admin, sasl_password="secret")] == [7]
+        with pytest.raises(NotReached):
+            advertised(stack.bootstrap_servers, **admin, sasl_password="wrong")
+        connection = HTTPConnection(stack.registry_urls["redpanda"].removeprefix("http://"))
+        connection.request("GET", "/subjects")
+        assert connection.getresponse().status == 200
+        connection.close()
+
+
+def test_secured_zookeeper_gets_no_port(load: Load) -> None:
+    plan = plan_of(
+        load("""
+        zk: {image: bitnami/zookeeper, ports: ["2181:2181"], environment: {ZOO_ENABLE_AUTH: yes}}
+        kafka: {image: bitnami/kafka, environment: {KAFKA_CFG_ZOOKEEPER_CONNECT: zk, KAFKA_CFG_ZOOKEEPER_SET_ACL: true}}
+    """)
+    )
+    assert (plan.spec.stores[0].ports, plan.closed_ports) == ({"zk": []}, ["zk:2181"])
+
+
+KAFKA = "image: apache/kafka, environment: "
+
+
+@pytest.mark.parametrize(
+    ("service", "key"),
+    [
+        (KAFKA + "{KAFKA_ZOOKEEPER_CONNECT: 'zk.invalid:2182'}", "zookeeper.connect=zk.invalid"),
+        (KAFKA + "{KAFKA_ZOOKEEPER_CONNECT: zk, KAFKA_ZOOKEEPER_SET_ACL: true}", "zookeeper.set.acl"),
+        (KAFKA + "{KAFKA_ZOOKEEPER_CONNECT: zk, KAFKA_BROKER_ID: 1}", "broker.id=1: first has the same ID"),
+        (
+            KAFKA + "{KAFKA_PROCESS_ROLES: broker, KAFKA_CONTROLLER_QUORUM_VOTERS: '5@c.invalid:1'}",
+            "controller.quorum.voters",
+        ),
+        (
+            KAFKA + "{KAFKA_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL: 'https://idp.invalid/'}",
+            "sasl.oauthbearer.jwks.endpoint.url",
+        ),
+        (
+            KAFKA + "{KAFKA_LISTENERS: 'SSL://:1', KAFKA_SSL_KEYSTORE_LOCATION: /etc/hosts}",
+            "KAFKA_SSL_KEYSTORE_LOCATION",
+        ),
+        (KAFKA + "{KAFKA_A: '${UNSET:?}'}", "environment: the required variable UNSET"),
+        ("image: apache/kafka, ports: ['${PORT}:${PORT}']", r"ports: .*unset variables: PORT"),
+        ("image: apache/kafka, env_file: missing.env", "env_file"),
+        ("image: apache/kafka, deploy: {replicas: 2}", "deploy.replicas"),
+        (
+            "image: apache/kafka, command: sh -c './setup; /etc/kafka/docker/run'",
+            "command: pykbroker executes nothing",
+        ),
+        ("image: someone/kafka, environment: {ENABLE_SASL: 1}", "ENABLE_SASL"),
+        (
+            "image: redpanda, command: 'redpanda start --set redpanda.kafka_api_tls={enabled:true}'",
+            "redpanda.kafka_api_tls",
+        ),
+        (
+            "image: cp-schema-registry, environment: {SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS: 'k.invalid:1'}",
+            "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS",
+        ),
+    ],
+)
+def test_error_names_the_service_and_the_key(load: Load, service: str, key: str) -> None:
+    others = "\nzk: {image: zookeeper, ports: ['2181']}"
+    others += f"\nfirst: {{{KAFKA}{{KAFKA_ZOOKEEPER_CONNECT: zk, KAFKA_BROKER_ID: 1}}}}"
+    with pytest.raises(StartError, match=f"^broken: {key}"):
+        plan_of(load(f"{others}\nbroken: {{{service}}}"))
+
+
+def test_network_binds_to_loopback_and_reaches_no_other_host() -> None:
+    network = LoopbackNetwork(hosts=(), store=None)
+    listening = network.listen("0.0.0.0", 0)
+    listening.close()
+    assert listening.host == "127.0.0.1"
+    for connect in network.connect, network.reach:
+        with pytest.raises(OSError, match="not among the services"):
+            trio.run(connect, "127.0.0.2", listening.port)
