@@ -1,191 +1,219 @@
-"""Whether a reader's schema of Protobuf can read what another one has written, by the rules of Confluent's registry.
+"""Check whether a reader's schema can read records of a writer's schema, by the rules of Confluent's `SchemaDiff`.
 
-Fields are known by their numbers: what counts is that a number keeps its meaning. New fields and new names are right, and so
-are changes within the groups of types that have the same bytes.
+Fields are matched by number. Adding or renaming a field is compatible, and so is a change between scalar types that have the
+same encoding. Types that do not resolve, which an imported schema may have, are compared by name.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
-from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
-
-from pykbroker.registry.schemas.protobuf.reading import ENUM, LABELS, SCALARS
+from pykbroker.registry.schemas.protobuf.elements import (
+    Container,
+    FieldElement,
+    FileElement,
+    MessageElement,
+    map_entry_name,
+    nested_messages,
+    qualify,
+)
+from pykbroker.registry.schemas.protobuf.symbols import EnumSymbol, MessageSymbol, SymbolTable
 from pykbroker.registry.schemas.schema import Incompatibility
 
-Path = tuple[str, ...]
-SENTENCES = {
-    "PACKAGE_CHANGED": "The {reader} schema has another package than the {writer} schema",
-    "MESSAGE_REMOVED": "The {reader} schema lacks a message that the {writer} schema has",
-    "FIELD_KIND_CHANGED": "A message, a map or a value of the {writer} schema is another one of them in the {reader} schema",
-    "FIELD_SCALAR_KIND_CHANGED": "A field of the {reader} schema has a type with other bytes than in the {writer} schema",
-    "FIELD_NAMED_TYPE_CHANGED": "A field of the {reader} schema has another message than in the {writer} schema",
-    "FIELD_NUMERIC_LABEL_CHANGED": "A number of the {reader} schema has another label than in the {writer} schema",
-    "REQUIRED_FIELD_ADDED": "The {reader} schema requires a field that the {writer} schema lacks",
-    "REQUIRED_FIELD_REMOVED": "The {reader} schema lacks a field that the {writer} schema requires",
-    "ONEOF_FIELD_REMOVED": "The {reader} schema lacks a field of a oneof that the {writer} schema has",
-    "MULTIPLE_FIELDS_MOVED_TO_ONEOF": "A oneof of the {reader} schema has fields that stand alone in the {writer} schema",
-    "FIELD_MOVED_TO_EXISTING_ONEOF": "A oneof of the {reader} schema has fields that the {writer} schema has apart",
+DESCRIPTIONS = {
+    "PACKAGE_CHANGED": "The package of the {reader} schema differs from the package of the {writer} schema",
+    "MESSAGE_REMOVED": "The {reader} schema is missing a message of the {writer} schema",
+    "FIELD_KIND_CHANGED": "A field is a different kind (scalar, map or message) in the {reader} and {writer} schemas",
+    "FIELD_SCALAR_KIND_CHANGED": "A field has scalar types with different encodings in the {reader} and {writer} schemas",
+    "FIELD_NAMED_TYPE_CHANGED": "A field has incompatible message types in the {reader} and {writer} schemas",
+    "FIELD_NUMERIC_LABEL_CHANGED": "A numeric field has different labels in the {reader} and {writer} schemas",
+    "REQUIRED_FIELD_ADDED": "The {reader} schema requires a field that is missing from the {writer} schema",
+    "REQUIRED_FIELD_REMOVED": "The {reader} schema is missing a required field of the {writer} schema",
+    "ONEOF_FIELD_REMOVED": "The {reader} schema is missing a oneof field of the {writer} schema",
+    "MULTIPLE_FIELDS_MOVED_TO_ONEOF": "Separate fields of the {writer} schema share a oneof in the {reader} schema",
+    "FIELD_MOVED_TO_EXISTING_ONEOF": "A field of the {writer} schema has moved to an existing oneof in the {reader} schema",
 }
-SAME_BYTES = (
-    ("int32", "int64", "uint32", "uint64", "bool", "enum"),
-    ("sint32", "sint64"),
-    ("string", "bytes"),
-    ("fixed32", "sfixed32"),
-    ("fixed64", "sfixed64"),
-    ("float",),
-    ("double",),
-)
-GROUP_OF = {SCALARS.get(name, ENUM): names for names in SAME_BYTES for name in names}
-"""By the number of a type."""
-TEXTS = SAME_BYTES[2]
+ENCODINGS = {
+    **dict.fromkeys(("int32", "int64", "uint32", "uint64", "bool"), "varint"),
+    **dict.fromkeys(("sint32", "sint64"), "zigzag"),
+    **dict.fromkeys(("string", "bytes"), "bytes"),
+    **dict.fromkeys(("fixed32", "sfixed32"), "fixed32"),
+    **dict.fromkeys(("fixed64", "sfixed64"), "fixed64"),
+    "float": "float",
+    "double": "double",
+}
 
 
-class Types:
-    """The messages of a schema and of what it imports, by their full names, which begin with a dot."""
-
-    def __init__(self, file: FileDescriptorProto, files: Iterable[FileDescriptorProto]) -> None:
-        self.file = file
-        self._messages: dict[str, tuple[str, DescriptorProto]] = {}
-        self._own: set[str] = set()
-        """Those of the schema itself."""
-        for each in files:
-            package = f".{each.package}" if each.package else ""
-            before = set(self._messages)
-            self._add(package, package, each.message_type)
-            if each is file:
-                self._own = set(self._messages) - before
-
-    def _add(self, package: str, space: str, messages: Iterable[DescriptorProto]) -> None:
-        for message in messages:
-            name = f"{space}.{message.name}"
-            self._messages[name] = name.removeprefix(package), message
-            self._add(package, name, message.nested_type)
-
-    def message(self, name: str) -> tuple[str, DescriptorProto]:
-        """With the name that it has in its package."""
-        return self._messages[name]
-
-    def has_own(self, name: str) -> bool:
-        return name in self._own
-
-    def label_of(self, field: FieldDescriptorProto) -> int | None:
-        """None: it has none, as most in proto3."""
-        is_bare = self.file.syntax == "proto3" or field.HasField("oneof_index")
-        is_default = field.label == LABELS["optional"] and not field.proto3_optional
-        return None if is_bare and is_default else field.label
+class ComparedSchema(NamedTuple):
+    file: FileElement
+    symbols: SymbolTable
+    is_stored: bool
 
 
-def incompatibilities(reader: Types, writer: Types) -> list[Incompatibility]:
-    comparison = Comparison(reader, writer)
-    found = list(comparison.files())
-    return [
-        Incompatibility(kind, SENTENCES[kind], "#/" + "/".join(path)) for kind, path in dict.fromkeys(found)
-    ]
+class FieldType(NamedTuple):
+    """What the rules need to know about the type of a field."""
+
+    kind: str
+    """`scalar` (which includes enums), `map` or `message`."""
+    name: str = ""
+    """The encoding of a scalar, or the name of a message as it was written."""
+    message: MessageSymbol | None = None
+    entry: tuple[FieldType, ...] = ()
+    """The key and value types of a map."""
 
 
-class Comparison:
-    def __init__(self, reader: Types, writer: Types) -> None:
+class Location(NamedTuple):
+    """The position of the comparison: its path for error messages, and the scope in each schema."""
+
+    path: str
+    reader_scope: str
+    writer_scope: str
+
+    def enter(self, message: str) -> Location:
+        scopes = qualify(self.reader_scope, message), qualify(self.writer_scope, message)
+        return Location(f"{self.path}/{message}", *scopes)
+
+
+def find_incompatibilities(reader: ComparedSchema, writer: ComparedSchema) -> list[Incompatibility]:
+    diff = SchemaDiff(reader, writer)
+    diff.compare_files()
+    return [Incompatibility(kind, DESCRIPTIONS[kind], path) for kind, path in dict.fromkeys(diff.differences)]
+
+
+class SchemaDiff:
+    def __init__(self, reader: ComparedSchema, writer: ComparedSchema) -> None:
         self._reader = reader
         self._writer = writer
-        self._known: dict[tuple[int, int], list[tuple[str, Path]] | None] = {}
-        """What is wrong with messages that are imported."""
+        self._imported_verdicts: dict[tuple[MessageSymbol, MessageSymbol], bool] = {}
+        self.differences: list[tuple[str, str]] = []
+        """The error type and path of each incompatible change."""
 
-    def files(self) -> Iterator[tuple[str, Path]]:
+    def _report(self, kind: str, path: str) -> None:
+        self.differences.append((kind, path))
+
+    def compare_files(self) -> None:
         new, old = self._reader.file, self._writer.file
         if new.package != old.package:
-            yield "PACKAGE_CHANGED", ()
-        yield from self._types(new.message_type, old.message_type, ())
+            self._report("PACKAGE_CHANGED", "#/")
+        self._compare_nested(new, old, Location("#", new.package, old.package))
 
-    def _types(
-        self, new: Iterable[DescriptorProto], old: Iterable[DescriptorProto], path: Path
-    ) -> Iterator[tuple[str, Path]]:
-        known = {each.name: each for each in new}
-        for message in old:
-            place = (*path, message.name)
-            if message.name in known:
-                yield from self._message(known[message.name], message, place)
-            elif not message.options.map_entry:
-                yield "MESSAGE_REMOVED", place
+    def _compare_nested(self, new: Container, old: Container, location: Location) -> None:
+        remaining = {each.name: each for each in nested_messages(new)}
+        for name, message in {each.name: each for each in nested_messages(old)}.items():
+            if name in remaining:
+                self._compare_messages(remaining[name], message, location.enter(name))
+        # The message of a map or a group goes away with its field, so its removal is not reported.
+        implicit = {map_entry_name(each.name) for each in getattr(new, "fields", ()) if each.key_type}
+        for message in old.messages:
+            is_entry = message.is_map_entry() or (message.name in implicit and self._writer.is_stored)
+            if message.name not in remaining and not is_entry:
+                self._report("MESSAGE_REMOVED", f"{location.path}/{message.name}")
 
-    def _message(self, new: DescriptorProto, old: DescriptorProto, path: Path) -> Iterator[tuple[str, Path]]:
-        after, before = ({field.number: field for field in each.field} for each in (new, old))
-        yield from self._oneofs(new, old, path)
-        kept = {oneof_of(old, field) for number, field in before.items() if number in after}
-        kept |= {oneof_of(new, field) for field in new.field}
-        for number, field in sorted(before.items()):
-            oneof = oneof_of(old, field)
-            if number in after:
-                now = oneof_of(new, after[number])
-                place = (*path, now, str(number)) if now else (*path, str(number))
-                yield from self._field(after[number], field, place)
-            elif not oneof and field.label == LABELS["required"]:
-                yield "REQUIRED_FIELD_REMOVED", (*path, str(number))
-            elif oneof and oneof in kept:  # one that is gone as a whole is no loss
-                yield "ONEOF_FIELD_REMOVED", (*path, oneof, str(number))
-        for number, field in after.items():
-            if number not in before and field.label == LABELS["required"]:
-                yield "REQUIRED_FIELD_ADDED", (*path, str(number))
-        yield from self._types(new.nested_type, old.nested_type, path)
-
-    def _oneofs(self, new: DescriptorProto, old: DescriptorProto, path: Path) -> Iterator[tuple[str, Path]]:
-        """Fields that may have been set together, and now exclude each other."""
-        before = {field.number: oneof_of(old, field) for field in old.field}
-        together: dict[str, list[int]] = {}
-        for field in new.field:
-            if field.number in before and (name := oneof_of(new, field)):
-                together.setdefault(name, []).append(field.number)
-        for name, numbers in together.items():
-            alone = sum(not before[number] for number in numbers)
-            if alone + len({before[number] for number in numbers if before[number]}) > 1:
-                yield (
-                    ("MULTIPLE_FIELDS_MOVED_TO_ONEOF" if alone > 1 else "FIELD_MOVED_TO_EXISTING_ONEOF"),
-                    (*path, name),
+    def _compare_messages(self, new: MessageElement, old: MessageElement, location: Location) -> None:
+        new_fields, old_fields = ({field.number: field for field in each.all_fields()} for each in (new, old))
+        new_oneofs, old_oneofs = oneofs_by_field_number(new), oneofs_by_field_number(old)
+        for oneof in new.oneofs:
+            # Fields that a writer could set together must not become mutually exclusive.
+            numbers = [each.number for each in oneof.fields if each.number in old_fields]
+            independent = sum(number not in old_oneofs for number in numbers)
+            if independent + len({old_oneofs[number] for number in numbers if number in old_oneofs}) > 1:
+                kind = (
+                    "MULTIPLE_FIELDS_MOVED_TO_ONEOF" if independent > 1 else "FIELD_MOVED_TO_EXISTING_ONEOF"
                 )
+                self._report(kind, f"{location.path}/{oneof.name}")
+        # Removing a whole oneof is compatible, but removing some of its fields is not.
+        surviving = {each.name for each in new.oneofs} | {old_oneofs.get(number) for number in new_fields}
+        for number in sorted(new_fields.keys() | old_fields.keys()):
+            new_field, old_field = new_fields.get(number), old_fields.get(number)
+            oneof_name = (new_oneofs if new_field else old_oneofs).get(number)
+            path = f"{location.path}/{oneof_name}/{number}" if oneof_name else f"{location.path}/{number}"
+            if new_field and old_field:
+                self._compare_fields(new_field, old_field, location._replace(path=path))
+            elif new_field and new_field.label == "required":
+                self._report("REQUIRED_FIELD_ADDED", path)
+            elif old_field and old_field.label == "required":
+                self._report("REQUIRED_FIELD_REMOVED", path)
+            elif old_field and oneof_name and oneof_name in surviving:
+                self._report("ONEOF_FIELD_REMOVED", path)
+        self._compare_nested(new, old, location)
 
-    def _field(
-        self, new: FieldDescriptorProto, old: FieldDescriptorProto, path: Path
-    ) -> Iterator[tuple[str, Path]]:
-        after, before = self._entry(self._reader, new), self._entry(self._writer, old)
-        is_plain = new.type in GROUP_OF, old.type in GROUP_OF
-        if is_plain[0] != is_plain[1] or (after is None) != (before is None):
-            yield "FIELD_KIND_CHANGED", path
-        elif all(is_plain):
-            if GROUP_OF[new.type] != GROUP_OF[old.type]:
-                yield "FIELD_SCALAR_KIND_CHANGED", path
-            labels = {self._reader.label_of(new), self._writer.label_of(old)} - {None}
-            if len(labels) > 1 and GROUP_OF[new.type] == GROUP_OF[old.type] != TEXTS:
-                yield "FIELD_NUMERIC_LABEL_CHANGED", path
-        elif after is not None and before is not None:
-            for one, other in zip(after.field, before.field, strict=True):
-                yield from self._field(one, other, path)
-        elif new.type_name and (found := self._imported(new.type_name, old.type_name)) is not None:
-            yield from found
-            yield "FIELD_NAMED_TYPE_CHANGED", path
+    def _compare_fields(self, new: FieldElement, old: FieldElement, location: Location) -> None:
+        new_type = resolve_field_type(new, location.reader_scope, self._reader.symbols)
+        old_type = resolve_field_type(old, location.writer_scope, self._writer.symbols)
+        if new_type.kind == "map" and self._writer.is_stored:
+            old_type = restore_map(old, old_type, self._writer.symbols)
+        elif old_type.kind == "map" and self._reader.is_stored:
+            new_type = restore_map(new, new_type, self._reader.symbols)
+        self._compare_types(new_type, old_type, location.path)
+        is_numeric = new_type.kind == "scalar" and new_type.name != "bytes"
+        if is_numeric and new_type == old_type and new.label and old.label and new.label != old.label:
+            self._report("FIELD_NUMERIC_LABEL_CHANGED", location.path)
 
-    def _entry(self, types: Types, field: FieldDescriptorProto) -> DescriptorProto | None:
-        """Of a map."""
-        if field.type in GROUP_OF:
-            return None
-        message = types.message(field.type_name)[1]
-        return message if message.options.map_entry else None
+    def _compare_types(self, new: FieldType, old: FieldType, path: str) -> None:
+        if new.kind != old.kind:
+            self._report("FIELD_KIND_CHANGED", path)
+        elif new.kind == "map":
+            for new_part, old_part in zip(new.entry, old.entry, strict=True):
+                self._compare_types(new_part, old_part, path)
+        elif new.message and old.message:
+            if not self._is_compatible_message(new.message, old.message):
+                self._report("FIELD_NAMED_TYPE_CHANGED", path)
+        elif new.name != old.name:
+            self._report(
+                "FIELD_SCALAR_KIND_CHANGED" if new.kind == "scalar" else "FIELD_NAMED_TYPE_CHANGED", path
+            )
 
-    def _imported(self, new: str, old: str) -> list[tuple[str, Path]] | None:
-        """Why a message does not fit, with what is wrong in it; None: it fits."""
-        (name, after), (old_name, before) = self._reader.message(new), self._writer.message(old)
-        if name != old_name:
-            return []
-        # Those of the schemas themselves are compared anyway.
-        if self._reader.has_own(new) and self._writer.has_own(old):
-            return None
-        pair = id(after), id(before)
-        if pair not in self._known:
-            self._known[pair] = None  # a message that has itself in it
-            self._known[pair] = list(self._message(after, before, tuple(name.split(".")[1:]))) or None
-        return self._known[pair]
+    def _is_compatible_message(self, new: MessageSymbol, old: MessageSymbol) -> bool:
+        if new.local_name != old.local_name:
+            return False
+        # The schemas' own messages are compared anyway, and a reference that both share cannot differ.
+        if new.element is old.element or (new.file is self._reader.file and old.file is self._writer.file):
+            return True
+        if (new, old) not in self._imported_verdicts:
+            self._imported_verdicts[new, old] = (
+                True  # This ends the recursion if the message contains itself.
+            )
+            count = len(self.differences)
+            location = Location(f"#/{new.local_name.replace('.', '/')}", new.full_name, old.full_name)
+            self._compare_messages(new.element, old.element, location)
+            self._imported_verdicts[new, old] = len(self.differences) == count
+        return self._imported_verdicts[new, old]
 
 
-def oneof_of(message: DescriptorProto, field: FieldDescriptorProto) -> str:
-    """Empty: it is in none."""
-    is_in_one = field.HasField("oneof_index") and not field.proto3_optional
-    return message.oneof_decl[field.oneof_index].name if is_in_one else ""
+def oneofs_by_field_number(message: MessageElement) -> dict[int, str]:
+    return {field.number: oneof.name for oneof in message.oneofs for field in oneof.fields}
+
+
+def resolve_field_type(field: FieldElement, scope: str, symbols: SymbolTable) -> FieldType:
+    if field.key_type:
+        return map_type(field.key_type, field.type, scope, symbols)
+    resolved = resolve_type(field.type, scope, symbols)
+    if resolved.message and resolved.message.map_entry:
+        key, value = resolved.message.map_entry
+        return map_type(key.type, value.type, resolved.message.full_name, symbols)
+    return resolved
+
+
+def map_type(key: str, value: str, scope: str, symbols: SymbolTable) -> FieldType:
+    return FieldType("map", entry=(resolve_type(key, scope, symbols), resolve_type(value, scope, symbols)))
+
+
+def resolve_type(name: str, scope: str, symbols: SymbolTable) -> FieldType:
+    symbol = symbols.find_type(name, scope)
+    if isinstance(symbol, EnumSymbol):
+        return FieldType("scalar", ENCODINGS["int32"])
+    return FieldType("scalar", ENCODINGS[name]) if name in ENCODINGS else FieldType("message", name, symbol)
+
+
+def restore_map(field: FieldElement, field_type: FieldType, symbols: SymbolTable) -> FieldType:
+    """Treat a stored field as a map if it only lacks `option map_entry = true`.
+
+    Earlier versions of pykbroker dropped that option from the schemas of Java clients. Both forms have the same encoding,
+    so those clients must be able to register their next version. Confluent reports FIELD_KIND_CHANGED here.
+    """
+    message = field_type.message
+    if message and field.label == "repeated" and message.element.name == map_entry_name(field.name):
+        entry = message.element.key_and_value()
+        if entry and (entry[0].number, entry[1].number) == (1, 2):
+            return map_type(entry[0].type, entry[1].type, message.full_name, symbols)
+    return field_type

@@ -1,140 +1,199 @@
-"""A schema of Protobuf: the text of a .proto file, or its descriptor in base64, as some clients send it."""
+"""A Protobuf schema, registered as .proto text or as a base64-encoded descriptor."""
 
 from __future__ import annotations
 
 import base64
-import binascii
-from collections.abc import Iterable, Sequence
-from functools import cached_property
-from typing import Any
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError
 
 from pykbroker.errors import shortened
-from pykbroker.registry.schemas.protobuf.compatibility import Types, incompatibilities
-from pykbroker.registry.schemas.protobuf.imports import known
-from pykbroker.registry.schemas.protobuf.reading import ProtoReader
-from pykbroker.registry.schemas.protobuf.writing import ProtoWriter
+from pykbroker.registry.schemas.protobuf import equivalents, normalizer, well_known
+from pykbroker.registry.schemas.protobuf.compatibility import ComparedSchema, find_incompatibilities
+from pykbroker.registry.schemas.protobuf.elements import FileElement
+from pykbroker.registry.schemas.protobuf.from_descriptor import DescriptorConverter
+from pykbroker.registry.schemas.protobuf.lazy import lazy_property
+from pykbroker.registry.schemas.protobuf.parser import parse_file
+from pykbroker.registry.schemas.protobuf.printer import print_file
+from pykbroker.registry.schemas.protobuf.symbols import SymbolTable
+from pykbroker.registry.schemas.protobuf.to_descriptor import compile_file
 from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema, with_inner
 
-SHOWN = 300
-OWN_NAME = "schema.proto"
-"""In a registry the file has none."""
+FILE_NAME = "default"
+"""A registered schema has no file name. Confluent gives its descriptor this one."""
+OWN_PATH = ""
+"""The key of the schema's own file in a symbol table."""
+MAX_REASON = 300
+
+
+class CompileError(InvalidSchema, ValueError):
+    """The registry accepts the schema, but the Protobuf library cannot build message classes from it."""
 
 
 class ProtobufSchema(Schema):
     type = "PROTOBUF"
 
-    def __init__(self, text: str, references: Sequence[Reference], file: FileDescriptorProto) -> None:
-        """file: as it was read. Raises: InvalidSchema."""
-        super().__init__(text, references)
-        self.file = file
-        self.pool = DescriptorPool()
-        """Knows the schema and all that it imports."""
-        self._files: dict[str, FileDescriptorProto] = {}
-        self._add(OWN_NAME, file, files_of(references))
+    def __init__(self, source: str, references: Sequence[Reference], is_stored: bool) -> None:
+        """Parse a schema. Its types must resolve unless `is_stored` is set.
+
+        Raises:
+            InvalidSchema: The schema is invalid.
+        """
+        source.encode()  # String literals use lone surrogates for bytes, so the input must not have any.
+        self._is_stored = is_stored
+        self._referenced = referenced_schemas(references)
+        self._descriptor = decode_descriptor(source)
+        self._file = parse_file(source) if self._descriptor is None else self._convert_descriptor()
+        super().__init__(print_file(self._file), references)
+        if not is_stored:
+            self._symbols.check_types(self._file)
 
     @classmethod
     def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> ProtobufSchema:
-        file = descriptor_in(text) or ProtoReader(text).read()
-        return cls(ProtoWriter(file).written(), references, file)
+        return cls(text, references, is_stored)
 
-    def _add(self, name: str, file: FileDescriptorProto, given: dict[str, FileDescriptorProto]) -> None:
-        """With what it imports. given: by the names that a schema has for them."""
-        self._files[name] = file  # now, so that a circle ends
-        for each in file.dependency:
-            if each not in self._files:
-                imported = given.get(each) or known(each)
-                if imported is None:
-                    what = f"the schema imports {each!r}, which is not among its references"
-                    raise InvalidSchema(shortened(what, SHOWN))
-                self._add(each, imported, given)
-        own = FileDescriptorProto()
-        own.CopyFrom(file)
-        own.name = name
-        interpret(own)
-        try:
-            self.pool.AddSerializedFile(own.SerializeToString())
-            resolved = FileDescriptorProto()
-            self.pool.FindFileByName(name).CopyToProto(resolved)
-        except (TypeError, KeyError) as error:
-            reason = str(error).replace("Couldn't build proto file into descriptor pool: ", "")
-            raise InvalidSchema(shortened(reason, SHOWN)) from None
-        self._files[name] = resolved
+    def _convert_descriptor(self, *, keep_groups: bool = True) -> FileElement:
+        converter = DescriptorConverter(self._descriptor, keep_groups=keep_groups)
+        converter.decode_options(self._build_symbols(converter.file), well_known.symbols())
+        # Parsing the text applies the parser's limits, and proves that the stored schema can be read again.
+        return parse_file(print_file(converter.file))
 
-    @cached_property
-    def resolved(self) -> FileDescriptorProto:
-        """With the full names of all types."""
-        return self._files[OWN_NAME]
+    def _build_symbols(self, file: FileElement) -> SymbolTable:
+        referenced = {path: schema._file for path, schema in self._referenced.items()}
+        standard = {path: each for path, each in well_known.symbols().files.items() if path not in referenced}
+        return SymbolTable({**standard, **referenced, OWN_PATH: file})
 
-    @cached_property
+    @lazy_property
+    def _symbols(self) -> SymbolTable:
+        return self._build_symbols(self._file)
+
+    def _copy_file(self) -> FileElement:
+        return parse_file(self.text)
+
+    @lazy_property
     def normalized(self) -> str:
-        return ProtoWriter(self.resolved, is_normalized=True).written()
+        file = self._copy_file()
+        normalizer.normalize(file, self._symbols)
+        return print_file(file)
 
-    @cached_property
+    @lazy_property
+    def without_extensions(self) -> str:
+        file = self._copy_file()
+        normalizer.remove_extensions(file)
+        return print_file(file)
+
+    @property
+    def field_names(self) -> Collection[str]:
+        return {field.name for message in self._file.messages for field in message.fields}
+
+    @lazy_property
+    def resolved(self) -> FileDescriptorProto:
+        """The descriptor, in which all type names are absolute. Raises CompileError if a type is undefined."""
+        try:
+            return compile_file(self._file, FILE_NAME, self._symbols)
+        except InvalidSchema as error:
+            raise CompileError(*error.args) from None
+
+    @lazy_property
     def serialized(self) -> str:
-        """The descriptor in base64, for `format=serialized`."""
         return base64.b64encode(self.resolved.SerializeToString()).decode()
+
+    @lazy_property
+    def pool(self) -> DescriptorPool:
+        """A pool with the schema and everything that it imports. Raises CompileError if the library rejects a file."""
+        pool = DescriptorPool()
+        added: set[str] = set()
+
+        def add(file: FileDescriptorProto) -> None:
+            for path in file.dependency:
+                if path not in added:
+                    added.add(path)
+                    add(self._imported_descriptor(path))
+            pool.AddSerializedFile(file.SerializeToString())
+
+        try:
+            add(renamed(self.resolved, f"_{FILE_NAME}") if FILE_NAME in self._referenced else self.resolved)
+        except (TypeError, KeyError) as error:
+            reason = str(error).removeprefix("Couldn't build proto file into descriptor pool: ")
+            raise CompileError(
+                f"Protobuf cannot compile the schema: {shortened(reason, MAX_REASON)}"
+            ) from None
+        return pool
+
+    def _imported_descriptor(self, path: str) -> FileDescriptorProto:
+        if path in self._referenced:
+            return renamed(self._referenced[path].resolved, path)
+        if path in well_known.GOOGLE:
+            return well_known.google_descriptor(path)
+        return compile_file(well_known.symbols().files[path], path, well_known.symbols())
+
+    def equivalent_texts(self, *, normalize: bool, for_lookup: bool) -> Collection[str]:
+        """Return the texts that Confluent and earlier versions of pykbroker stored for the same input.
+
+        An earlier text that lost a map or a tag matches only in a lookup. Registering the input stores a correct version.
+        """
+        texts = self._normalized_equivalents if normalize else self._plain_equivalents
+        return [text for text, can_register in texts if can_register or for_lookup]
+
+    @lazy_property
+    def _plain_equivalents(self) -> list[tuple[str, bool]]:
+        return self._build_equivalents(normalize=False)
+
+    @lazy_property
+    def _normalized_equivalents(self) -> list[tuple[str, bool]]:
+        return self._build_equivalents(normalize=True)
+
+    def _build_equivalents(self, *, normalize: bool) -> list[tuple[str, bool]]:
+        from_descriptor = self._descriptor is not None
+        texts = []
+        with suppress(InvalidSchema):  # The text would exceed a limit, so it cannot be a stored one.
+            file = self._convert_descriptor(keep_groups=False) if from_descriptor else self._copy_file()
+            equivalents.rewrite_like_confluent(file, from_descriptor=from_descriptor)
+            if normalize:
+                normalizer.normalize(file, self._symbols, lossy=True)
+                equivalents.restore_parsed_order(file)
+            texts.append((print_file(file), True))
+        with suppress(InvalidSchema):
+            file = self._copy_file()
+            if normalize:
+                normalizer.normalize_declarations(file, self._symbols)
+            is_faithful = equivalents.rewrite_like_old_pykbroker(
+                file, from_descriptor=from_descriptor, is_normalized=normalize
+            )
+            texts.append((print_file(file), is_faithful))
+        return texts
 
     def _incompatibilities(self, writer: Schema) -> list[Incompatibility]:
         assert isinstance(writer, ProtobufSchema)
-        return incompatibilities(
-            Types(self.resolved, self._files.values()), Types(writer.resolved, writer._files.values())
+        return find_incompatibilities(
+            *(ComparedSchema(each._file, each._symbols, each._is_stored) for each in (self, writer))
         )
 
 
-def files_of(references: Iterable[Reference]) -> dict[str, FileDescriptorProto]:
-    """By the names that a schema imports them by. Raises: InvalidSchema."""
-    found: dict[str, FileDescriptorProto] = {}
-    for name, schema in with_inner(references):
+def referenced_schemas(references: Sequence[Reference]) -> dict[str, ProtobufSchema]:
+    """Return the direct and indirect references by import path. Of two with the same path, the nearer one wins."""
+    schemas: dict[str, ProtobufSchema] = {}
+    for path, schema in with_inner(references):
         if not isinstance(schema, ProtobufSchema):
-            raise InvalidSchema(f"the reference {shortened(repr(name), SHOWN)} is no schema of Protobuf")
-        found.setdefault(name, schema.file)
-    return found
+            raise InvalidSchema(f"the reference {shortened(repr(path), MAX_REASON)} is not a Protobuf schema")
+        schemas.setdefault(path, schema)
+    return schemas
 
 
-def descriptor_in(text: str) -> FileDescriptorProto | None:
-    """None: it is no base64, which has none of the signs that a .proto file needs."""
+def decode_descriptor(source: str) -> FileDescriptorProto | None:
+    """Return the descriptor that `source` encodes, or None. Valid .proto text is never valid base64."""
     try:
-        data = base64.b64decode(text, validate=True)
+        data = base64.b64decode(source + "=" * (-len(source) % 4), validate=True)
         return FileDescriptorProto.FromString(data) if data else None
-    except (binascii.Error, ValueError, DecodeError):
+    except (ValueError, DecodeError):
         return None
 
 
-def interpret(message: Message) -> None:
-    """Sets the options that a file has as text, as far as the library knows them: some change what is valid."""
-    for field, value in message.ListFields():
-        if field.message_type is None:
-            continue
-        for each in value if field.is_repeated else [value]:
-            if field.name == "options":
-                left = [option for option in each.uninterpreted_option if not is_set(each, option)]
-                del each.uninterpreted_option[:]
-                each.uninterpreted_option.extend(left)
-            else:
-                interpret(each)
-
-
-def is_set(options: Any, option: Any) -> bool:
-    """Whether it could be."""
-    *path, last = (part.name_part for part in option.name)
-    if any(part.is_extension for part in option.name):
-        return False
-    ((_, value),) = (each for each in option.ListFields() if each[0].name != "name")
-    try:
-        for name in path:
-            options = getattr(options, name)
-        field = options.DESCRIPTOR.fields_by_name[last]
-        if field.enum_type is not None:
-            value = field.enum_type.values_by_name[value].number
-        elif option.HasField("identifier_value"):
-            value = {"true": True, "false": False}[value]
-        elif option.HasField("string_value"):
-            value = value.decode()
-        setattr(options, last, value)
-    except (AttributeError, KeyError, TypeError, ValueError):
-        return False  # Confluent's registry takes any
-    return True
+def renamed(file: FileDescriptorProto, name: str) -> FileDescriptorProto:
+    copy = FileDescriptorProto()
+    copy.CopyFrom(file)
+    copy.name = name
+    return copy

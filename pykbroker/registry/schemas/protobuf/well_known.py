@@ -1,4 +1,4 @@
-"""Files that a schema may import though nobody registers them: Google's, and Confluent's with its options and types."""
+"""The files that a schema can use without a reference: Google's well-known and common types, and Confluent's."""
 
 from __future__ import annotations
 
@@ -37,7 +37,9 @@ from google.type import (
     timeofday_pb2,
 )
 
-from pykbroker.registry.schemas.protobuf.reading import ProtoReader
+from pykbroker.registry.schemas.protobuf.from_descriptor import DescriptorConverter
+from pykbroker.registry.schemas.protobuf.parser import parse_file
+from pykbroker.registry.schemas.protobuf.symbols import SymbolTable
 
 GOOGLE = {
     module.DESCRIPTOR.name: module.DESCRIPTOR
@@ -67,15 +69,16 @@ CONFLUENT = {
 }
 
 
+def google_descriptor(path: str) -> FileDescriptorProto:
+    return FileDescriptorProto.FromString(GOOGLE[path].serialized_pb)
+
+
 @cache
-def known(name: str) -> FileDescriptorProto | None:
-    """name: as a schema imports it."""
-    file = FileDescriptorProto()
-    if name in GOOGLE:
-        GOOGLE[name].CopyToProto(file)
-    elif name in CONFLUENT:
-        file = ProtoReader(CONFLUENT[name]).read()
-    else:
-        return None
-    file.name = name
-    return file
+def symbols() -> SymbolTable:
+    """Return the definitions of all these files."""
+    converters = {path: DescriptorConverter(google_descriptor(path)) for path in GOOGLE}
+    files = {path: converter.file for path, converter in converters.items()}
+    table = SymbolTable(files | {path: parse_file(text) for path, text in CONFLUENT.items()})
+    # Of the options in Google's files, only `map_entry` matters here, and only struct.proto has a map.
+    converters[struct_pb2.DESCRIPTOR.name].decode_options(table, table)
+    return table
