@@ -57,7 +57,10 @@ class Follower:
         failure: Why the topic cannot be read at the moment, or None.
     """
 
-    def __init__(self, connect: Callable[[], Cluster], topic: SchemasTopic) -> None:
+    def __init__(
+        self, connect: Callable[[], Cluster], topic: SchemasTopic, new_subjects: Callable[[], Subjects]
+    ) -> None:
+        self._new_subjects = new_subjects
         self._connect = connect
         self._topic_spec = topic
         self.topic = topic.name
@@ -72,7 +75,7 @@ class Follower:
         self._thread = OwnThread(target=self._run, name="registry reader")
 
     def _reset(self) -> None:
-        self.subjects = Subjects()
+        self.subjects = self._new_subjects()
         self.position = 0
         self.end: int | None = None
         self.term = Term(FIRST_PRODUCER_ID, -1)

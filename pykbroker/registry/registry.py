@@ -23,6 +23,7 @@ from pykbroker.machine.open_port import OpenPort
 from pykbroker.registry.election import DEFAULT_GROUP_ID, Election, Identity, SoleInstance
 from pykbroker.registry.following import Follower
 from pykbroker.registry.refusals import store_failed
+from pykbroker.registry.subjects import Subjects
 from pykbroker.registry.topic import SchemasTopic
 from pykbroker.registry.writing import Writer
 from wire.messages.metadata import MetadataRequest
@@ -117,8 +118,6 @@ class Registry:
         StartError: A listener cannot be opened.
     """
 
-    tls: SSLContext | None = None  # each listener's server has its own
-
     def __init__(
         self,
         way: Way,
@@ -177,7 +176,8 @@ class Registry:
         with self._lock:
             if self._parts is None:
                 connect = self._way.reach
-                follower = Follower(connect, self._options.topic)
+                new_subjects = partial(Subjects, self._options.default_config, self._options.is_mode_mutable)
+                follower = Follower(connect, self._options.topic, new_subjects)
                 election = self._create_election()
                 self._parts = Parts(follower, election, Writer(follower, election, connect))
                 follower.start()
@@ -200,7 +200,7 @@ class Registry:
             parts.close()
 
     def ready(self, timeout_s: float) -> Parts:
-        """Wait until the registry has read the topic to its end. Raises: Refused."""
+        """Wait until the registry has read the topic to its end. Raises: RegistryError."""
         parts = self.start()
         if not parts.follower.wait_ready(timeout_s):
             raise store_failed(

@@ -200,6 +200,16 @@ def test_missing_extra_is_logged(monkeypatch: pytest.MonkeyPatch, caplog: pytest
     assert "This registry rejects Protobuf schemas" in caplog.text
 
 
+def test_topic_group_and_defaults_take_effect(kafka_broker: Broker) -> None:
+    given = {"KAFKASTORE_TOPIC": "_team", "SCHEMA_REGISTRY_GROUP_ID": "team", "MODE_MUTABILITY": "false"}
+    with registry(kafka_broker, **given, SCHEMA_COMPATIBILITY_LEVEL="none") as opened:
+        assert [register(opened.url, "orders", text) for text in ('"int"', '"string"')] == [1, 2]
+        assert ask(opened.url, "GET", "/config")[1]["compatibilityLevel"] == "NONE"
+        assert ask(opened.url, "PUT", "/mode", {"mode": "READONLY"})[1]["error_code"] == 42205
+        assert opened.cluster_ids()[1] == "team"
+    assert [*kafka_broker.topics] == ["_team"]
+
+
 def test_basic_authentication_checks_password_and_role(kafka_broker: Broker, tmp_path: Path) -> None:
     users = (
         "plain: one,admin\nobfuscated: OBF:1v2j1uum1xtv1zej1zer1xtn1uvk1v1v, user, admin\n"
