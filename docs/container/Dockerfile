@@ -1,7 +1,7 @@
 # docker build -t pykbroker -f docs/container/Dockerfile . && docker run --rm --network host pykbroker
 # compose.yaml in this directory runs the image without the host's network.
 FROM python:3.13 AS build
-# Unlike the slim image, this one has a C compiler for the C extension.
+# Unlike the slim image, this one has the C compiler that builds the C extension.
 WORKDIR /src
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY pykbroker pykbroker

@@ -1,14 +1,12 @@
-"""Records by their schemas, for the commands that print and write them. The schemas are in a registry, ours or another."""
+"""The `--schema-registry` option of the commands that print and write records, and the text of decoded records."""
 
 from __future__ import annotations
 
-import json
-import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.cli.options import option
-from pykbroker.cli.terminal_text import on_one_line
+from pykbroker.cli.terminal_text import OBEYED, on_one_line
 from pykbroker.client.failure import Failed
 
 if TYPE_CHECKING:
@@ -17,17 +15,15 @@ if TYPE_CHECKING:
     Headers = Sequence[tuple[str, bytes | None]]
 
 VARIABLE = "PYKBROKER_SCHEMA_REGISTRY"
-TYPES = {".avsc": "AVRO", ".json": "JSON", ".proto": "PROTOBUF"}
-"""By the ends of the names of files."""
 
 
 def schema_registry(help: str) -> Any:
-    """The option that says where it is. With a login it belongs into the variable: all on a machine see what is typed."""
+    """Declare the option. A URL with a password belongs in the environment variable, since all users can see arguments."""
     return option("--schema-registry URL", help, envvar=VARIABLE)
 
 
 def source_at(url: str | None) -> SchemaSource | None:
-    """None: there is no URL."""
+    """Return a client for the registry, or None without a URL."""
     if not url:
         return None
     from pykbroker.registry.values.source import SchemaSource
@@ -38,41 +34,32 @@ def source_at(url: str | None) -> SchemaSource | None:
         raise Failed(f"--schema-registry: {error}", 2) from None
 
 
-def register(source: SchemaSource | None, subject: str, path: str) -> None:
-    """The schema in a file, whose type its name tells."""
-    from pykbroker.text.files import read_text
-
-    kind = TYPES.get(os.path.splitext(path)[1].lower())
-    if kind is None:
-        raise Failed(f"--value-schema {path}: its name ends in none of {', '.join(TYPES)}", 2)
-    if source is None:
-        raise Failed(f"--value-schema needs --schema-registry URL, or {VARIABLE}", 2)
-    try:
-        source.register(subject, kind, read_text(path, "--value-schema"))
-    except ValueError as error:
-        raise Failed(f"--value-schema {path}: {error}") from None
-
-
 def decoded_text(source: SchemaSource, part: str, data: bytes, headers: Headers) -> str | None:
-    """A key or value on one line; None: it has no schema. One that cannot be decoded stands as its bytes with the reason."""
-    from pykbroker.registry.values.readable import readable
+    """Return a key or a value as one line of JSON, or None if it has no schema.
 
-    found = readable(source, part, data, headers)
-    if found.schema is None:
+    Data that cannot be decoded is shown as bytes, followed by the reason.
+    """
+    from pykbroker.registry.values.exact_json import to_json
+    from pykbroker.registry.values.serde import deserialize
+
+    result = deserialize(source, part, data, headers)
+    if result.schema_id is None:
         return None
-    text = on_one_line(json.dumps(found.value, ensure_ascii=False))
-    return f"{text} (schema {found.schema}: {on_one_line(found.reason)})" if found.reason else text
+    # Characters that control a terminal get JSON's escapes, so that `produce` can read the line.
+    text = OBEYED.sub(lambda match: f"\\u{ord(match[0]):04x}", to_json(result.value, ensure_ascii=False))
+    return f"{text} (schema {result.schema_id}: {on_one_line(result.error)})" if result.error else text
 
 
 def decoded_fields(source: SchemaSource, key: bytes | None, value: bytes | None, headers: Headers) -> str:
-    """What a line of JSON has beside the bytes, which `import` writes again."""
-    from pykbroker.registry.values.readable import readable
+    """Return the extra fields for a record's JSON line. The line keeps the bytes too, so that `import` can restore them."""
+    from pykbroker.registry.values.exact_json import to_json
+    from pykbroker.registry.values.serde import deserialize
 
-    told: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for part, data in (("key", key), ("value", value)):
-        found = readable(source, part, data, headers)
-        if found.reason:
-            told[f"{part}_not_decoded"] = f"schema {found.schema}: {found.reason}"
-        elif found.schema is not None:
-            told[f"decoded_{part}"] = found.value
-    return "".join(f", {json.dumps(name)}: {json.dumps(each)}" for name, each in told.items())
+        result = deserialize(source, part, data, headers)
+        if result.error:
+            fields[f"{part}_not_decoded"] = f"schema {result.schema_id}: {result.error}"
+        elif result.schema_id is not None:
+            fields[f"decoded_{part}"] = result.value
+    return "".join(f', "{name}": {to_json(each)}' for name, each in fields.items())

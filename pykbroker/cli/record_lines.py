@@ -1,59 +1,77 @@
-"""Lines of standard input, and how they become records for `pykbroker produce`."""
+"""Convert the lines of standard input to records, for `pykbroker produce`."""
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import suppress
+from typing import NamedTuple
 
 from pykbroker.client.failure import Failed
 from pykbroker.client.record_sender import Outgoing
 from pykbroker.text.lines import InputLines
 
-if TYPE_CHECKING:
-    from pykbroker.registry.values.source import SchemaSource
 
-
-class Form(NamedTuple):
+class LineFormat(NamedTuple):
     """How a line becomes a record.
 
-    each: what a message calls such a line. separator: between key and value; b"": there is no key in the line.
-    encode: makes a value of its text. Raises: ValueError.
+    Attributes:
+        unit: What an error message calls one input: "line" or "value".
+        key: The key of all records.
+        separator: Separates the key from the value. If it is empty, a line has no key.
+        null: The text that stands for a null value, and for a null key if keys have a schema.
+        serialize_key: Converts JSON with a schema, and raises ValueError. With None, the text is written unchanged.
+        serialize_value: Likewise.
     """
 
-    each: str
+    unit: str
     key: bytes | None
     separator: bytes
     null: bytes | None
     headers: Sequence[tuple[str, bytes]]
-    encode: Callable[[bytes], bytes] | None = None
+    serialize_key: Callable[[bytes], bytes] | None = None
+    serialize_value: Callable[[bytes], bytes] | None = None
+
+    def skips(self, line: bytes) -> bool:
+        """Return whether a line is blank where JSON is expected."""
+        return self.serialize_value is not None and not line.strip() and line != self.null
 
     def record(self, line: bytes, number: int) -> Outgoing:
-        key, value = self.key, line
-        if self.separator:
-            key, found, value = line.partition(self.separator)
-            if not found:
-                sign = shown(self.separator)
-                where = f"{self.each} {number}"
-                raise Failed(f"there is no {sign!r} between key and value in {where}: '{shown(line)}'")
+        key, value = self._split(line, number) if self.separator else (self.key, line)
+        if key is not None and self.serialize_key is not None:
+            try:
+                key = None if key == self.null else self.serialize_key(key)
+            except ValueError as error:
+                hint = "keys of this topic have a schema, and --plain-key writes them as text instead"
+                raise Failed(f"{self.unit} {number}: {error} ({hint})") from None
         if value == self.null:
             return Outgoing(key, None, self.headers)
-        if self.encode is not None:
+        if self.serialize_value is not None:
             try:
-                value = self.encode(value)
+                value = self.serialize_value(value)
             except ValueError as error:
-                raise Failed(f"{self.each} {number}: {error}") from None
+                raise Failed(f"{self.unit} {number}: {error}") from None
         return Outgoing(key, value, self.headers)
 
+    def _split(self, line: bytes, number: int) -> tuple[bytes, bytes]:
+        # A JSON key may itself contain the separator.
+        position = line.find(self.separator, 0 if self.serialize_key is None else json_length(line))
+        if position < 0:
+            where = f"{self.unit} {number}"
+            raise Failed(
+                f"there is no {shown(self.separator)!r} between key and value in {where}: '{shown(line)}'"
+            )
+        return line[:position], line[position + len(self.separator) :]
 
-def encoder(source: SchemaSource | None, subject: str) -> Callable[[bytes], bytes] | None:
-    """Takes JSON, and writes it by the newest schema of a subject. None: there is no registry."""
-    if source is None:
-        return None
-    from pykbroker.registry.values.readable import encoded
-    from pykbroker.text.json_text import json_of
 
-    return lambda text: encoded(source, subject, json_of(text.decode()))
+def json_length(line: bytes) -> int:
+    """Return the length in bytes of the JSON value at the start of a line, or 0 if there is none."""
+    with suppress(ValueError, RecursionError):
+        text = line.decode()
+        _, end = json.JSONDecoder().raw_decode(text, len(text) - len(text.lstrip(" ")))
+        return len(text[:end].encode())
+    return 0
 
 
 def shown(line: bytes) -> str:
@@ -61,17 +79,17 @@ def shown(line: bytes) -> str:
 
 
 def numbered(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
-    """Lines of standard input from 1 on. read: as InputLines takes it."""
+    """Yield the lines of standard input, numbered from 1. `read` is passed to `InputLines`."""
     lines = InputLines(read)
     while not lines.is_at_end:
-        begun = lines.count + 1
+        first_number = lines.count + 1
         try:
-            found = lines.more()
+            batch = lines.more()
         except ValueError as error:
             raise Failed(f"standard input: {error}") from None
-        yield from enumerate(found, begun)
+        yield from enumerate(batch, first_number)
 
 
 def in_unicode(name: str) -> str:
-    """librdkafka takes no other names of headers."""
+    """Replace the invalid bytes in a header name, which librdkafka would reject."""
     return os.fsencode(name).decode(errors="replace")

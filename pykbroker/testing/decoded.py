@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.registry.values.readable import readable
+from pykbroker.registry.values.serde import deserialize
 from pykbroker.registry.values.source import SchemaSource
 from pykbroker.testing.logins import certificates
 
@@ -37,10 +37,10 @@ def decoded_records(records: Iterable[StoredRecord], url: str, protection: Prote
     for record in records:
         parts = {}
         for part, data in (("key", record.key), ("value", record.value)):
-            told = readable(source, part, data, record.headers)
-            if told.reason:
+            result = deserialize(source, part, data, record.headers)
+            if result.error:
                 where = f"the {part} of {record.topic}-{record.partition} at offset {record.offset}"
-                raise ValueError(f"{where} cannot be decoded: schema {told.schema}: {told.reason}")
-            parts[part] = told.value
+                raise ValueError(f"{where} cannot be decoded: schema {result.schema_id}: {result.error}")
+            parts[part] = result.value
         found.append(DecodedRecord(*record)._replace(**parts))
     return found

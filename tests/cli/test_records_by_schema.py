@@ -1,4 +1,4 @@
-"""Records of Confluent's own serializers are shown by their schemas, and its deserializers read what commands write."""
+"""The commands and the web console exchange records with Confluent's Python serializers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from pykbroker.client.settings import ClientSettings
 from pykbroker.registry.registry import Place, Registry, Way
 from pykbroker.registry.schemas import parse
 from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
-from pykbroker.registry.values.readable import message_of
+from pykbroker.registry.values.protobuf_data import new_message
 from pykbroker.registry.values.source import SchemaSource
 from pykbroker.testing import Broker
 from tests.cli.chromium import PATH, Page
@@ -65,7 +65,7 @@ message Order {
 
 @pytest.fixture
 def registry(broker: Broker) -> Iterator[str]:
-    """Its URL."""
+    """Return the URL of a running registry."""
     way = Way(broker.bootstrap_servers, ClientSettings({}))
     with Registry(way, Place("127.0.0.1", 0), is_alone=True) as running:
         yield running.url
@@ -78,7 +78,7 @@ def client(registry: str) -> Iterator[SchemaRegistryClient]:
 
 
 def serializers(kind: str, client: SchemaRegistryClient) -> tuple[Any, Any]:
-    """Stock ones, for the value of ORDER: one that writes, and one that reads."""
+    """Return Confluent's serializer and deserializer for ORDER."""
     if kind == "AVRO":
         return AvroSerializer(client, AVRO), AvroDeserializer(client)
     if kind == "JSON":
@@ -91,41 +91,41 @@ def serializers(kind: str, client: SchemaRegistryClient) -> tuple[Any, Any]:
 def order_class() -> Any:
     schema = parse("PROTOBUF", PROTOBUF)
     assert isinstance(schema, ProtobufSchema)
-    return type(message_of(schema, [1]))
+    return type(new_message(schema, [1]))
 
 
 @pytest.mark.parametrize("kind", ["AVRO", "JSON", "PROTOBUF"])
-def test_each_reads_what_the_other_writes(
+def test_commands_and_serializers_read_each_other(
     run: Run, broker: Broker, registry: str, client: SchemaRegistryClient, kind: str
 ) -> None:
     write, read = serializers(kind, client)
     context = SerializationContext("orders", MessageField.VALUE)
     value = order_class()(id=7, lines=ORDER["lines"]) if kind == "PROTOBUF" else ORDER
     broker.produce("orders", write(value, context))
-    there = f"--schema-registry={registry}"
-    shown = json.loads(run("consume", "orders", "--stop-at-end", there).out)
+    option = f"--schema-registry={registry}"
+    shown = json.loads(run("consume", "orders", "--stop-at-end", option).out)
     assert shown == {name: each for name, each in ORDER.items() if each is not None or kind != "PROTOBUF"}
 
-    line = json.loads(run("export", "orders", "--to=-", there).out)
+    line = json.loads(run("export", "orders", "--to=-", option).out)
     assert line["decoded_value"] == shown
 
-    assert run("produce", "orders", json.dumps(ORDER), there).code == 0
+    assert run("produce", "orders", json.dumps(ORDER), option).code == 0
     assert read(broker.records("orders", 2)[1].value, context) == value
-    refused = run("produce", "orders", '{"id": "seven"}', there)
-    assert refused.code == 1
-    assert "seven" in refused.err
+    rejected = run("produce", "orders", '{"id": "seven"}', option)
+    assert rejected.code == 1
+    assert "seven" in rejected.err
 
 
-def test_what_cannot_be_decoded_is_shown_with_the_reason(run: Run, broker: Broker, registry: str) -> None:
+def test_undecodable_record_is_shown_with_the_reason(run: Run, broker: Broker, registry: str) -> None:
     broker.produce("orders", b"\0\0\0\0\x63\xff", key=b"42")
-    there = f"--schema-registry={registry}"
-    shown = run("consume", "orders", "--stop-at-end", "--keys", there).out
+    option = f"--schema-registry={registry}"
+    shown = run("consume", "orders", "--stop-at-end", "--keys", option).out
     assert shown.startswith('42\t{"base64": "AAAAAGP/"} (schema 99: ')
-    line = json.loads(run("consume", "orders", "--stop-at-end", "--output=json", there).out)
+    line = json.loads(run("consume", "orders", "--stop-at-end", "--output=json", option).out)
     assert line["value_not_decoded"].startswith("schema 99: ")
 
 
-def test_a_line_with_decoded_values_is_imported_as_it_was(
+def test_exported_line_with_decoded_values_imports_unchanged(
     run: Run, broker: Broker, registry: str, client: SchemaRegistryClient
 ) -> None:
     write, _ = serializers("AVRO", client)
@@ -138,18 +138,18 @@ def test_a_line_with_decoded_values_is_imported_as_it_was(
 
 
 def test_a_schema_is_registered_from_a_file(run: Run, broker: Broker, registry: str, tmp_path: Path) -> None:
-    there = f"--schema-registry={registry}"
+    option = f"--schema-registry={registry}"
     for name, text in (("a.avsc", AVRO), ("b.json", JSON), ("c.proto", PROTOBUF)):
         path = tmp_path / name
         path.write_text(text)
         topic = path.stem
-        assert run("produce", topic, '{"id": 7, "lines": []}', there, f"--value-schema={path}").code == 0
-        assert json.loads(run("consume", topic, "--stop-at-end", there).out)["id"] == 7
-    assert "--value-schema FILE" in run("produce", "d", "{}", there).err
+        assert run("produce", topic, '{"id": 7, "lines": []}', option, f"--value-schema={path}").code == 0
+        assert json.loads(run("consume", topic, "--stop-at-end", option).out)["id"] == 7
+    assert "--value-schema FILE" in run("produce", "d", "{}", option).err
     path = tmp_path / "a.avsc"
     path.write_text('{"type": "record"}')
-    refused = run("produce", "a", "{}", there, f"--value-schema={path}")
-    assert (refused.code, "without a name" in refused.err) == (1, True)
+    rejected = run("produce", "a", "{}", option, f"--value-schema={path}")
+    assert (rejected.code, "without a name" in rejected.err) == (1, True)
     assert "--schema-registry" in run("produce", "a", "{}", f"--value-schema={path}").err
 
 
@@ -166,39 +166,146 @@ def test_formatters_of_confluents_console_consumers(
         write, _ = serializers(kind, client)
         broker.produce(kind, write(value, SerializationContext(kind, MessageField.VALUE)))
         options = "--from-beginning", "--max-messages=1", f"--property=schema.registry.url={registry}"
-        wanted = f"--formatter=io.confluent.kafka.formatter.{formatter}"
-        assert run("kafka-console-consumer", f"--topic={kind}", wanted, *options).out == line + "\n"
-    reader = "--line-reader=io.confluent.kafka.formatter.AvroMessageReader"
-    assert "produce --value-schema" in run("kafka-console-producer", "--topic=AVRO", reader).err
+        request = f"--formatter=io.confluent.kafka.formatter.{formatter}"
+        assert run("kafka-console-consumer", f"--topic={kind}", request, *options).out == line + "\n"
+
+
+def test_produce_reads_what_consume_prints(
+    run: Run, broker: Broker, registry: str, client: SchemaRegistryClient
+) -> None:
+    """The key contains the separator, the input has blank lines, and the text has characters that control a terminal."""
+    key_schema = '{"type": "record", "name": "Key", "fields": [{"name": "id", "type": "int"}]}'
+    for topic in "orders", "copy":
+        client.register_schema(f"{topic}-key", StockSchema(key_schema, "AVRO"))
+        client.register_schema(f"{topic}-value", StockSchema('"string"', "AVRO"))
+    option = f"--schema-registry={registry}"
+    typed = b'{"id": 3}:"a\\u007f\\u0085\\u202e"\n\n \r\nnull:null\n'
+    assert run("produce", "orders", "--key-separator=:", "--null=null", option, stdin=typed).code == 0
+    printed = run("consume", "orders", "--stop-at-end", "--keys", option).out
+    assert (
+        run("produce", "copy", "--key-separator=\t", "--null=null", option, stdin=printed.encode()).code == 0
+    )
+    for topic in "orders", "copy":
+        assert [(each.key, each.value) for each in broker.records(topic, 2)] == [
+            (b"\0\0\0\0\1\6", b"\0\0\0\0\2\x0e" + "a\x7f\x85\u202e".encode()),
+            (None, None),
+        ]
+    assert "--plain-key" in run("produce", "orders", '"a"', "--key=text", option).err
+    assert run("produce", "orders", '"a"', "--key=text", "--plain-key", option).code == 0
+    assert broker.records("orders", 3)[2].key == b"text"
+
+
+SPLIT_SCHEMAS = {
+    "shop/sale.proto": 'syntax = "proto3"; // import "x";\nimport "shop/money.proto"; message Sale { Money price = 1; }',
+    "shop/money.proto": 'syntax = "proto3"; import "cents.proto"; message Money { Cents cents = 1; }',
+    "lib/cents.proto": 'syntax = "proto3"; import "google/protobuf/any.proto"; message Cents { int32 n = 1; }',
+    "shop/sale.avsc": '{"type": "record", "name": "shop.Sale", "fields": [{"name": "price", "type": ["null", "Money"]}]}',
+    "shop/money.avsc": '{"type": "record", "name": "shop.Money", "fields": [{"name": "cents", "type": "lib.Cents"}]}',
+    "lib/cents.avsc": '{"type": "record", "name": "lib.Cents", "fields": [{"name": "n", "type": "int"}]}',
+    "shop/sale.json": '{"properties": {"price": {"$ref": "parts/money.json#/definitions/Money"}}}',
+    "shop/parts/money.json": '{"definitions": {"Money": {"properties": {"cents": {"$ref": "cents.json"}}}}}',
+    "lib/cents.json": '{"properties": {"n": {"type": "integer"}}}',
+}
+
+
+@pytest.mark.parametrize("suffix", ["proto", "avsc", "json"])
+def test_referenced_files_are_registered(
+    run: Run, broker: Broker, registry: str, tmp_path: Path, suffix: str
+) -> None:
+    for name, text in SPLIT_SCHEMAS.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    options = f"--schema-registry={registry}", f"--value-schema={tmp_path / 'shop' / f'sale.{suffix}'}"
+    value = '{"price": {"cents": {"n": 5}}}'
+    assert "add --schema-path DIR" in run("produce", "sales", value, *options).err
+    search = f"--schema-path={tmp_path / 'lib'}"
+    assert run("produce", "sales", value, *options, search).code == 0
+    assert run("produce", "sales", value.replace("5", '"five"'), *options, search).code == 1
+    assert run("consume", "sales", "--stop-at-end", options[0]).out == value + "\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "schema", "line"),
+    [
+        ("avro", AVRO, '{"id":7,"note":{"string":"é"},"lines":[]}'),
+        ("json-schema", JSON, '{"id":7,"price":1.10}'),
+        ("protobuf", PROTOBUF, '{"id":7,"note":"é","lines":[]}'),
+    ],
+)
+def test_confluent_console_scripts(
+    run: Run, broker: Broker, registry: str, name: str, schema: str, line: str
+) -> None:
+    properties = {
+        "schema.registry.url": registry,
+        "parse.key": "true",
+        "key.separator": "|",
+        "value.schema": schema,
+    }
+    properties["key.serializer"] = "org.apache.kafka.common.serialization.LongSerializer"
+    properties |= {"value.schema.full.name": "shop.Order"} if name == "protobuf" else {}
+    options = ["--topic=orders", *(f"--property={key}={value}" for key, value in properties.items())]
+    assert run(f"kafka-{name}-console-producer", *options, stdin=f"42|{line}\n".encode()).code == 0
+    assert "line 1: the value" in run(f"kafka-{name}-console-producer", *options, stdin=b'1|{"id":"x"}\n').err
+    options = [
+        "--topic=orders",
+        "--from-beginning",
+        "--max-messages=1",
+        f"--property=schema.registry.url={registry}",
+    ]
+    options += [
+        "--property=print.key=true",
+        "--property=print.schema.ids=true",
+        "--key-deserializer=LongDeserializer",
+    ]
+    assert run(f"kafka-{name}-console-consumer", *options).out == f"42\t{line}\t1\n"
+
+
+def test_console_producer_finds_registered_schemas(
+    run: Run, broker: Broker, registry: str, client: SchemaRegistryClient
+) -> None:
+    def produce(*properties: str) -> str:
+        options = (f"--property={each}" for each in (f"schema.registry.url={registry}", *properties))
+        return run(
+            "kafka-avro-console-producer", "--topic=orders", *options, stdin=b'{"id":7,"lines":[]}'
+        ).err
+
+    broker.create_topic("orders")
+    assert "give the value schema" in produce()
+    assert "status 404" in produce(f"value.schema={AVRO}", "auto.register.schemas=false")
+    assert not produce(f"value.schema={AVRO}", "value.subject.name.strategy=TopicRecordNameStrategy")
+    assert not produce("value.schema.id=1")
+    assert not produce("use.latest.version=true", "auto.register.schemas=false")
+    assert client.get_subjects() == ["orders-shop.Order", "orders-value"]
+    assert [each.value for each in broker.records("orders", 3)] == [b"\0\0\0\0\1\x0e\0\0"] * 3
 
 
 @pytest.fixture
 def console(broker: Broker, registry: str) -> Iterator[Entrance]:
-    """Of which a browser sees the schemas."""
+    """A web console that uses the registry."""
     with Clusters(broker.bootstrap_servers) as asked:
         answers = Answers(asked, None, may_write=True, schemas=SchemaSource(registry))
         with Entrance(lambda: answers, 0) as site:
             yield site
 
 
-def test_the_console_shows_and_writes_them(
+def test_web_console_shows_and_writes_decoded_records(
     broker: Broker, client: SchemaRegistryClient, console: Entrance
 ) -> None:
     broker.create_topic("orders")
     client.register_schema("orders-value", StockSchema(AVRO, "AVRO"))
-    wanted = {"schema": json.dumps(ORDER)}
-    assert ask(console, "/api/produce", {"topic": "orders", "value": wanted})[0] == 200
+    request = {"schema": json.dumps(ORDER)}
+    assert ask(console, "/api/produce", {"topic": "orders", "value": request})[0] == 200
     _, found = ask(console, "/api/records?topic=orders")
     assert json.loads(found["rows"][0]["value"]["decoded"]["text"]) == ORDER
-    status, refused = ask(console, "/api/produce", {"topic": "orders", "value": {"schema": "{}"}})
-    assert (status, "the value.id is missing" in json.dumps(refused)) == (400, True)
+    status, rejected = ask(console, "/api/produce", {"topic": "orders", "value": {"schema": "{}"}})
+    assert (status, "the value.id is missing" in json.dumps(rejected)) == (400, True)
     broker.produce("orders", b"\0\0\0\0\x63\xff")
     _, found = ask(console, "/api/record?topic=orders&partition=0&offset=1")
     assert found["value"]["reason"].startswith("schema 99: ")
 
 
 @pytest.mark.skipif(PATH is None, reason="needs Chromium on the PATH")
-def test_the_page_has_a_field_for_them(
+def test_web_page_edits_a_decoded_record(
     broker: Broker, client: SchemaRegistryClient, console: Entrance, tmp_path: Path
 ) -> None:
     write, _ = serializers("AVRO", client)

@@ -1,27 +1,21 @@
 """How `pykbroker kafka-console-consumer` prints a record: as Kafka's DefaultMessageFormatter does, with its properties.
 
 A value goes out as its bytes are, as scripts expect it; but to a terminal as text that commands nothing.
-
-`kafka-avro-console-consumer` and its like of Confluent's are that script with a --formatter that prints keys and values by
-schemas of a registry, as JSON on one line, and so they are here.
 """
 
 from __future__ import annotations
 
-import json
 import struct
 import uuid
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from pykbroker.cli.kafka_scripts.script import java_number, said_yes
-from pykbroker.cli.readable_records import source_at
 from pykbroker.cli.terminal_text import in_lines, text_of_bytes
 from pykbroker.client.failure import Failed
 
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import Received
-    from pykbroker.registry.values.source import SchemaSource
 
 PRINTED = {
     "print.timestamp": "false",
@@ -42,16 +36,6 @@ PRINTED = {
     "header.deserializer": "",  # as the help of Kafka's script has it
 }
 """Properties of the formatter, with their defaults."""
-
-BY_SCHEMA = "AvroMessageFormatter", "JsonSchemaMessageFormatter", "ProtobufMessageFormatter"
-URL, LOGIN, KEEPS_NAMES = "schema.registry.url", "basic.auth.user.info", "preserve.json.field.name"
-KNOWN: Mapping[str, str] = PRINTED | {
-    URL: "http://localhost:8081",
-    LOGIN: "",
-    "basic.auth.credentials.source": "",
-    KEEPS_NAMES: "false",
-}
-"""Properties of these formatters, with their defaults."""
 
 Reads = Callable[[bytes], bytes]
 
@@ -87,37 +71,10 @@ DESERIALIZERS: dict[str, Reads] = {
 """By the name of the class in Java, without its package."""
 
 
-def reads_by_schema(given: Mapping[str, str]) -> Reads:
-    """given: KNOWN, with what was typed."""
-    url, login = given[URL].split(",")[0], given[LOGIN]
-    if login:
-        from urllib.parse import quote
-
-        scheme, _, rest = url.rpartition("://")
-        user, _, password = login.partition(":")
-        url = f"{scheme or 'http'}://{quote(user, safe='')}:{quote(password, safe='')}@{rest}"
-    source = source_at(url)
-    assert source is not None  # the URL has at least a scheme
-    keeps_names = given[KEEPS_NAMES].strip().lower() == "true"
-    return lambda data: decoded_line(source, data, keeps_names)
-
-
-def decoded_line(source: SchemaSource, data: bytes, keeps_names: bool) -> bytes:
-    """Raises: ValueError."""
-    from pykbroker.registry.values.framing import framed
-    from pykbroker.registry.values.readable import decoded
-
-    found = framed("value", data, ())
-    if found is None:
-        raise ValueError("it names no schema")
-    value = decoded(source.named(found.name), found.data, None, is_for_programs=True, keeps_names=keeps_names)
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace")
-
-
 class Formatter:
-    """printed: PRINTED, with what was given. reads: a key or value for which no deserializer was given."""
+    """printed: PRINTED, with what was given."""
 
-    def __init__(self, printed: Mapping[str, str], to_terminal: bool, reads: Reads = bytes) -> None:
+    def __init__(self, printed: Mapping[str, str], to_terminal: bool) -> None:
         parts: dict[str, Callable[[Received], bytes]] = {
             "print.timestamp": time_of,
             "print.partition": lambda found: b"Partition:%d" % found.partition,
@@ -125,8 +82,8 @@ class Formatter:
             "print.delivery": lambda found: b"Delivery:%b" % number_or_word(found.deliveries),
             "print.epoch": lambda found: b"Epoch:%b" % number_or_word(found.leader_epoch),
             "print.headers": self._headers,
-            "print.key": lambda found: self._text(self._key, found.key),
-            "print.value": lambda found: self._text(self._value, found.value),
+            "print.key": self._key_text,
+            "print.value": self._value_text,
         }
         self._parts = [part for name, part in parts.items() if said_yes(name, printed[name])]
         self._to_terminal = to_terminal
@@ -135,16 +92,19 @@ class Formatter:
             printed[name].encode() for name in ("key.separator", "line.separator", "headers.separator")
         )
         headers = printed["headers.deserializer"] or printed["header.deserializer"]
-        self._key, self._value = (
-            deserializer(name) if name else reads
-            for name in (printed["key.deserializer"], printed["value.deserializer"])
-        )
+        self._key, self._value = (deserializer(printed[f"{part}.deserializer"]) for part in ("key", "value"))
         self._header = deserializer(headers)
 
     def line_of(self, found: Received) -> bytes:
         """Raises: Failed, where a deserializer does not fit."""
         parts = [part(found) for part in self._parts]
         return self._between.join(parts) + self._behind if parts else b""
+
+    def _key_text(self, found: Received) -> bytes:
+        return self._text(self._key, found.key)
+
+    def _value_text(self, found: Received) -> bytes:
+        return self._text(self._value, found.value)
 
     def _headers(self, found: Received) -> bytes:
         headers = [

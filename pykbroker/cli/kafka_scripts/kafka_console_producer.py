@@ -1,15 +1,25 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 import click
 
 from pykbroker.cli.asking import PATIENTLY, Cluster, brokers
 from pykbroker.cli.command_tree import Command
+from pykbroker.cli.kafka_scripts.schema_properties import (
+    READER_DEFAULTS,
+    SCHEMA_READERS,
+    Serialize,
+    line_serializers,
+)
 from pykbroker.cli.kafka_scripts.script import properties_given, script, unused
 from pykbroker.cli.options import Options, flag, one_of, option, options
 from pykbroker.cli.produce import CODECS, EACH
 from pykbroker.client.failure import Failed
+
+if TYPE_CHECKING:
+    from pykbroker.client.record_sender import Outgoing
 
 READ = {
     "parse.key": "false",
@@ -53,7 +63,9 @@ def kafka_console_producer(
     topic: str = option("NAME"),
     read: tuple[str, ...] = option("--property --reader-property NAME=VALUE", "How lines are read."),
     reader_config: str | None = option("FILE", "Properties for --property."),
-    line_reader: str = option("CLASS", "There is no other.", usual=READER),
+    line_reader: str = option(
+        "CLASS", "LineMessageReader, or one of Confluent's readers for schemas.", usual=READER
+    ),
     compression_codec: str | None = option("", "[none; gzip if not named]", alone="gzip", among=CODECS),
     sync: bool = flag("Write each line before the next one is read."),
     settings: Settings = options(Settings),
@@ -70,11 +82,16 @@ def kafka_console_producer(
     from pykbroker.client.topic_requests import have_made
     from pykbroker.machine.standard_streams import reading_meanwhile
 
-    if line_reader.rpartition(".")[2] != READER:
-        is_by_schema = line_reader.startswith("io.confluent.")
-        helps = "; `pykbroker produce --value-schema FILE` writes by a schema" if is_by_schema else ""
-        raise Failed(f"--line-reader {line_reader}: without Java there is no other than {READER}{helps}", 2)
-    form = KafkasForm(properties_given("--property", read, "--reader-config", reader_config, READ))
+    reader = line_reader.rpartition(".")[2]
+    if reader != READER and reader not in SCHEMA_READERS:
+        raise Failed(
+            f"--line-reader {line_reader}: without Java, the only readers are {', '.join([READER, *SCHEMA_READERS])}",
+            2,
+        )
+    known = READ if reader == READER else {**READ, **READER_DEFAULTS}
+    properties = properties_given("--property", read, "--reader-config", reader_config, known)
+    form = KafkasForm(properties)
+    serializers = None if reader == READER else line_serializers(properties, SCHEMA_READERS[reader], topic)
     own = {name.replace("_", "."): text for name, text in vars(settings).items() if text is not None}
     if compression_codec is not None:
         own["compression.type"] = compression_codec
@@ -84,10 +101,24 @@ def kafka_console_producer(
         if is_terminal:
             click.echo(">", nl=False)
         for number, line in numbered(reading_meanwhile(sender.serve)):
-            sender.send(number, form.record(line, number))
+            if serializers is None:
+                sender.send(number, form.record(line, number))
+            elif line.strip() or properties["null.marker"] == "":
+                sender.send(number, serialized(form.record(line, number), number, *serializers))
             if sync:
                 sender.finish()
             elif number % EACH == 0:
                 sender.serve()
             if is_terminal:
                 click.echo(">", nl=False)
+
+
+def serialized(
+    record: Outgoing, number: int, serialize_key: Serialize, serialize_value: Serialize
+) -> Outgoing:
+    """Serialize the key and the value of line `number`, unless they are null."""
+    try:
+        key = None if record.key is None else serialize_key(record.key)
+        return record._replace(key=key, value=None if record.value is None else serialize_value(record.value))
+    except ValueError as error:
+        raise Failed(f"line {number}: {error}") from None

@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.kafka_scripts.console_formatter import (
-    BY_SCHEMA,
-    KNOWN,
-    PRINTED,
-    Formatter,
-    reads_by_schema,
+from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
+from pykbroker.cli.kafka_scripts.schema_formatter import (
+    FORMATTER_DEFAULTS,
+    SCHEMA_FORMATTERS,
+    SchemaFormatter,
 )
 from pykbroker.cli.kafka_scripts.script import properties_given
 from pykbroker.cli.options import Options, flag, option
@@ -55,20 +54,21 @@ class Printed(Options):
             return None
         if kind in FORMATTERS:
             return partial(stored_line, kind)
-        if kind not in (*AS_TEXT, *BY_SCHEMA):
-            known = ", ".join([*AS_TEXT, NOTHING, *BY_SCHEMA, *FORMATTERS])
+        if kind not in (*AS_TEXT, *SCHEMA_FORMATTERS):
+            known = ", ".join([*AS_TEXT, NOTHING, *SCHEMA_FORMATTERS, *FORMATTERS])
             raise Failed(f"--formatter {self.formatter}: without Java there are only {known}", exit_code=2)
         printed = properties_given(
             "--property",
             self.shown,
             "--formatter-config",
             self.formatter_config,
-            KNOWN if kind in BY_SCHEMA else PRINTED,
+            FORMATTER_DEFAULTS if kind in SCHEMA_FORMATTERS else PRINTED,
         )
         given = {"key.deserializer": self.key_deserializer, "value.deserializer": self.value_deserializer}
         printed |= {name: value for name, value in given.items() if value is not None}
-        reads = reads_by_schema(printed) if kind in BY_SCHEMA else bytes
-        return Formatter(printed, sys.stdout.isatty(), reads).line_of
+        return (SchemaFormatter if kind in SCHEMA_FORMATTERS else Formatter)(
+            printed, sys.stdout.isatty()
+        ).line_of
 
 
 class Silence:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.cli.web_console.shown_bytes import octets, utf8
@@ -84,11 +85,10 @@ class AskedValues:
             return self.octets(name, default)
         if self.schemas is None:
             raise HttpRefusal(400, "this console knows no schemas; start it with --schema-registry URL")
-        from pykbroker.registry.values.readable import encoded
-        from pykbroker.text.json_text import json_of
+        from pykbroker.registry.values.serde import Serializer
 
         try:
-            return encoded(self.schemas, subject, json_of(text))
+            return Serializer(partial(self.schemas.latest, subject), name).serialize(text)
         except ValueError as error:
             raise HttpRefusal(400, str(error)) from None
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -158,14 +157,15 @@ def shown_part(
     shown = shown_octets(data, most, start)
     if shown is None or schemas is None:
         return shown
-    from pykbroker.registry.values.readable import readable
+    from pykbroker.registry.values.exact_json import to_json
+    from pykbroker.registry.values.serde import deserialize
 
-    found = readable(schemas, part, data, record.headers)
-    if found.reason:
-        return shown | {"reason": f"schema {found.schema}: {found.reason}"}
-    if found.schema is None:
+    found = deserialize(schemas, part, data, record.headers)
+    if found.error:
+        return shown | {"reason": f"schema {found.schema_id}: {found.error}"}
+    if found.schema_id is None:
         return shown
-    text = json.dumps(found.value, ensure_ascii=False, indent=indent).encode("utf-8", "replace")
+    text = to_json(found.value, ensure_ascii=False, indent=indent).encode("utf-8", "replace")
     return shown | {"decoded": shown_octets(text, most)}
 
 

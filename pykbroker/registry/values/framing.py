@@ -1,79 +1,88 @@
-"""Where a record names its schema, as Confluent's serializers write it.
+"""Confluent's wire format, which names the schema of a key or a value.
 
-    0, id (4 bytes), data                    before a key or value
-    1, GUID (16 bytes), data                 the same with the newer name, which is one everywhere
-    header __value_schema_id: 1, GUID        and the value is data alone; __key_schema_id for a key
+    0, ID (4 bytes), data                    the usual prefix
+    1, GUID (16 bytes), data                 a prefix with the GUID, which is the same in every registry
+    header __value_schema_id: 1, GUID        the value is only the data; __key_schema_id for a key
 
-With Protobuf, numbers behind the name say which message of the schema it is: how many, and then the place of each type
-within the one around it, as signed varints. A single 0 stands for the first message.
+With Protobuf, message indexes follow the ID or the GUID: their count, then the position of each message type within its
+parent, all as zigzag varints. A single 0 means the first message.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from uuid import UUID
 
-BY_ID, BY_GUID = 0, 1
+MAGIC_ID, MAGIC_GUID = 0, 1
 HEADERS = {"key": "__key_schema_id", "value": "__value_schema_id"}
-MOST_INDEXES = 100
+MAX_INDEXES = 100
+MAX_VARINT_BYTES = 10
+TRUNCATED = "the data is truncated or damaged"
+
+Headers = Iterable[tuple[str, bytes | None]]
 
 
-class Framed(NamedTuple):
-    """name: the id or the GUID of a schema. numbers: what follows the name in a header; None: they stand in `data`."""
+class Frame(NamedTuple):
+    """`schema_id` is an ID or a GUID. `indexes` are the message indexes in a header; with None they precede `data`."""
 
-    name: int | str
+    schema_id: int | str
     data: bytes
-    numbers: bytes | None = None
+    indexes: bytes | None = None
 
 
-def framed(part: str, data: bytes, headers: Iterable[tuple[str, bytes | None]]) -> Framed | None:
-    """part: key or value. None: it names no schema."""
+def parse_frame(part: str, data: bytes, headers: Headers) -> Frame | None:
+    """Return None if the data names no schema. `part` is "key" or "value"."""
     for header, value in headers:
-        if header == HEADERS[part] and value and value[0] == BY_GUID and len(value) >= 17:
-            return Framed(str(UUID(bytes=value[1:17])), data, value[17:])
-    if len(data) >= 5 and data[0] == BY_ID:
-        return Framed(int.from_bytes(data[1:5]), data[5:])
-    if len(data) >= 17 and data[0] == BY_GUID:
-        return Framed(str(UUID(bytes=data[1:17])), data[17:])
+        if header == HEADERS[part] and value and value[0] == MAGIC_GUID and len(value) >= 17:
+            return Frame(str(UUID(bytes=value[1:17])), data, value[17:])
+    if len(data) >= 5 and data[0] == MAGIC_ID:
+        return Frame(int.from_bytes(data[1:5]), data[5:])
+    if len(data) >= 17 and data[0] == MAGIC_GUID:
+        return Frame(str(UUID(bytes=data[1:17])), data[17:])
     return None
 
 
-def with_id(number: int, data: bytes) -> bytes:
-    return bytes([BY_ID]) + number.to_bytes(4) + data
+def with_schema_id(schema_id: int, data: bytes) -> bytes:
+    return bytes([MAGIC_ID]) + schema_id.to_bytes(4) + data
 
 
-def indexes_of(data: bytes) -> tuple[list[int], bytes]:
-    """Which message of a schema it is, and what follows. Raises: ValueError."""
-    count, data = varint(data)
-    if not 0 <= count <= MOST_INDEXES:
-        raise ValueError("the numbers of its message are damaged")
-    found = []
+def read_indexes(data: bytes) -> tuple[list[int], bytes]:
+    """Return the message indexes and the data after them. Raises: ValueError."""
+    count, position = read_varint(data, 0)
+    if not 0 <= count <= MAX_INDEXES:
+        raise ValueError("its message indexes are damaged")
+    indexes = []
     for _ in range(count):
-        number, data = varint(data)
-        found.append(number)
-    return found or [0], data
+        index, position = read_varint(data, position)
+        indexes.append(index)
+    return indexes or [0], data[position:]
 
 
-def indexes_before(number: int) -> bytes:
-    """Of an outermost message."""
-    return written_varint(1) + written_varint(number) if number else b"\0"
+def encode_indexes(indexes: Sequence[int]) -> bytes:
+    return b"\0" if [*indexes] == [0] else b"".join(map(encode_varint, [len(indexes), *indexes]))
 
 
-def varint(data: bytes) -> tuple[int, bytes]:
-    """A signed number, and what follows. Raises: ValueError."""
+def read_varint(data: bytes, position: int) -> tuple[int, int]:
+    """Return the zigzag varint at `position`, and the position after it. Raises: ValueError."""
+    value, position = read_unsigned_varint(data, position)
+    return value >> 1 ^ -(value & 1), position
+
+
+def read_unsigned_varint(data: bytes | memoryview, position: int) -> tuple[int, int]:
+    """Raises: ValueError."""
     value = 0
-    for at, byte in enumerate(data[:10]):
-        value |= (byte & 0x7F) << 7 * at
+    for count, byte in enumerate(data[position : position + MAX_VARINT_BYTES]):
+        value |= (byte & 0x7F) << 7 * count
         if byte < 0x80:
-            return value >> 1 ^ -(value & 1), data[at + 1 :]
-    raise ValueError("it ends too early, or is damaged")
+            return value, position + count + 1
+    raise ValueError(TRUNCATED)
 
 
-def written_varint(value: int) -> bytes:
+def encode_varint(value: int) -> bytes:
     value = value << 1 if value >= 0 else (-value << 1) - 1
-    found = bytearray()
+    data = bytearray()
     while value > 0x7F:
-        found.append(value & 0x7F | 0x80)
+        data.append(value & 0x7F | 0x80)
         value >>= 7
-    return bytes([*found, value])
+    return bytes([*data, value])

@@ -1,0 +1,5 @@
+from __future__ import annotations
+
+from pykbroker.cli.kafka_scripts.confluent_scripts import console_consumer
+
+kafka_json_schema_console_consumer = console_consumer("json-schema")

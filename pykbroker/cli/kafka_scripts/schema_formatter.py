@@ -1,0 +1,75 @@
+"""The formatter of Confluent's console consumers, which prints keys and values as JSON with the schemas of a registry."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from pykbroker.cli.kafka_scripts.console_formatter import PRINTED, Formatter
+from pykbroker.cli.kafka_scripts.schema_properties import CLIENT_DEFAULTS, registry_client
+from pykbroker.cli.kafka_scripts.script import said_yes
+from pykbroker.client.failure import Failed
+
+if TYPE_CHECKING:
+    from pykbroker.client.record_receiver import Received
+
+SCHEMA_FORMATTERS = "AvroMessageFormatter", "JsonSchemaMessageFormatter", "ProtobufMessageFormatter"
+SCHEMA_DESERIALIZERS = "KafkaAvroDeserializer", "KafkaJsonSchemaDeserializer", "KafkaProtobufDeserializer"
+FORMATTER_DEFAULTS = {
+    **PRINTED,
+    **CLIENT_DEFAULTS,
+    "preserve.json.field.name": "false",
+    "print.schema.ids": "false",
+    "schema.id.separator": "\t",
+}
+
+
+class SchemaFormatter(Formatter):
+    """Decodes keys and values with their schemas, unless the properties name another deserializer for them."""
+
+    def __init__(self, properties: Mapping[str, str], to_terminal: bool) -> None:
+        self._uses_schema = {
+            part: properties[f"{part}.deserializer"].rpartition(".")[2] in ("", *SCHEMA_DESERIALIZERS)
+            for part in ("key", "value")
+        }
+        plain = {f"{part}.deserializer": "" for part, uses_schema in self._uses_schema.items() if uses_schema}
+        super().__init__({**properties, **plain}, to_terminal)
+        self._source = registry_client(properties)
+        self._keep_field_names, self._prints_ids = (
+            said_yes(name, properties[name]) for name in ("preserve.json.field.name", "print.schema.ids")
+        )
+        self._id_separator = properties["schema.id.separator"].encode()
+
+    def _key_text(self, found: Received) -> bytes:
+        return self._json("key", found.key, found) if self._uses_schema["key"] else super()._key_text(found)
+
+    def _value_text(self, found: Received) -> bytes:
+        return (
+            self._json("value", found.value, found)
+            if self._uses_schema["value"]
+            else super()._value_text(found)
+        )
+
+    def _json(self, part: str, data: bytes | None, record: Received) -> bytes:
+        from pykbroker.registry.values.exact_json import to_json
+        from pykbroker.registry.values.framing import parse_frame
+        from pykbroker.registry.values.serde import decode
+
+        text = schema_id = self._null
+        if data is not None:
+            try:
+                frame = parse_frame(part, data, record.headers)
+                if frame is None:
+                    hint = f"for text, add --property {part}.deserializer=StringDeserializer"
+                    raise ValueError(f"it names no schema (unknown magic byte); {hint}")
+                schema = self._source.by_id(frame.schema_id)
+                value = decode(schema, frame, avro_json=True, keep_field_names=self._keep_field_names)
+            except ValueError as error:
+                where = f"{record.topic}-{record.partition} at offset {record.offset}"
+                raise Failed(f"cannot decode the {part} of {where}: {error}") from None
+            line = to_json(value, ensure_ascii=False, separators=(",", ":"))
+            text, schema_id = (
+                self._text(bytes, line.encode(errors="backslashreplace")),
+                str(frame.schema_id).encode(),
+            )
+        return text + self._id_separator + schema_id if self._prints_ids else text

@@ -1,0 +1,127 @@
+"""Serialize and deserialize keys and values with the schemas of a registry."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from pykbroker.errors import shortened
+from pykbroker.registry.schemas import Schema
+from pykbroker.registry.schemas.avro.schema import AvroSchema
+from pykbroker.registry.values.avro_data import AvroReader, format_bytes
+from pykbroker.registry.values.avro_writer import AvroWriter, JsonForm
+from pykbroker.registry.values.exact_json import (
+    Json,
+    decimal_of,
+    map_floats,
+    parse_stored,
+    parse_typed,
+    to_json,
+)
+from pykbroker.registry.values.framing import Frame, Headers, parse_frame, with_schema_id
+from pykbroker.registry.values.source import RegisteredSchema, SchemaSource
+from wire.records.json_lines import plain_of
+
+if TYPE_CHECKING:
+    from pykbroker.registry.schemas.json_schema.schema import JsonSchema
+    from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
+
+
+class Deserialized(NamedTuple):
+    """A key or a value as JSON.
+
+    Attributes:
+        value: The decoded value. If there is no schema, or an error, it is the bytes as text or base64.
+        schema_id: The ID or the GUID, or None if the data names no schema.
+        error: Why the data could not be decoded, or an empty string.
+    """
+
+    value: Json
+    schema_id: int | str | None = None
+    error: str = ""
+
+
+def deserialize(source: SchemaSource, part: str, data: bytes | None, headers: Headers = ()) -> Deserialized:
+    """Decode data to the readable form. `part` is "key" or "value"."""
+    frame = None if data is None else parse_frame(part, data, headers)
+    if frame is None:
+        return Deserialized(plain_of(data))
+    try:
+        return Deserialized(decode(source.by_id(frame.schema_id), frame), frame.schema_id)
+    except ValueError as error:
+        return Deserialized(plain_of(data), frame.schema_id, str(error))
+
+
+def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_names: bool = True) -> Json:
+    """Decode the data of a frame.
+
+    Args:
+        schema: The schema that the frame names.
+        frame: The key or the value.
+        avro_json: Return Avro's own JSON encoding instead of the readable form.
+        keep_field_names: Name Protobuf fields as the schema does, instead of in lowerCamelCase.
+
+    Raises:
+        ValueError: The data does not match the schema.
+    """
+    if isinstance(schema, AvroSchema):
+        if (
+            schema.root.kind == "bytes"
+        ):  # Confluent's serializers write a top-level bytes value without its length
+            return format_bytes(schema.root, frame.data, avro_json)
+        return AvroReader(frame.data, avro_json).whole(schema.root)
+    if schema.type == "JSON":
+        return parse_stored(frame.data)
+    from pykbroker.registry.values.protobuf_data import decode_message
+
+    return decode_message(cast("ProtobufSchema", schema), frame, keep_field_names)
+
+
+class Serializer(NamedTuple):
+    """Converts JSON text to a key or a value.
+
+    Attributes:
+        schema: Returns the schema to write with. It is called for each record.
+        part: "key" or "value".
+        message_type: The Protobuf message to write. By default it is the first one that accepts the value.
+        is_confluent_form: Read Avro's own JSON encoding and write JSON without spaces, as Confluent's tools do.
+    """
+
+    schema: Callable[[], RegisteredSchema]
+    part: str = "value"
+    message_type: str | None = None
+    is_confluent_form: bool = False
+
+    def serialize(self, text: str | bytes) -> bytes:
+        """Raises: ValueError, which says what is wrong."""
+        name = f"the {self.part}"
+        try:
+            value = parse_typed(text if isinstance(text, str) else text.decode())
+        except ValueError as error:
+            raise ValueError(f"{name} is not valid JSON: {error}") from None
+        schema_id, schema = self.schema()
+        if self.message_type is not None and schema.type != "PROTOBUF":
+            raise ValueError(f"a message type is given, but the schema of {name} is not Protobuf")
+        return with_schema_id(schema_id, self._encode(schema, value, name))
+
+    def _encode(self, schema: Schema, value: Json, name: str) -> bytes:
+        if isinstance(schema, AvroSchema):
+            writer = AvroWriter(JsonForm.AVRO_JSON if self.is_confluent_form else JsonForm.READABLE)
+            encode = writer.encode_unprefixed if schema.root.kind == "bytes" else writer.encode
+            return encode(schema.root, value, name)
+        if schema.type == "JSON":
+            validate_json(cast("JsonSchema", schema), value, name)
+            # A key's bytes decide its partition, so it is written like Confluent's Java serializer writes it.
+            separators = (",", ":") if self.is_confluent_form or self.part == "key" else None
+            return to_json(value, ensure_ascii=False, separators=separators).encode(errors="backslashreplace")
+        from pykbroker.registry.values.protobuf_data import encode_message
+
+        return encode_message(cast("ProtobufSchema", schema), value, self.message_type, name)
+
+
+def validate_json(schema: JsonSchema, value: Json, name: str) -> None:
+    """Raises: ValueError."""
+    from pykbroker.registry.schemas.json_schema.validators import refusal
+
+    if reason := refusal(schema, map_floats(value, decimal_of)):
+        raise ValueError(shortened(reason.replace("the value", name, 1)))
