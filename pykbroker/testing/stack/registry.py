@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pykbroker.client.connection import Connect, Habits, way_in
 from pykbroker.client.settings import CHECKS_HOST, ClientSettings
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.registry.refusals import Refused
+from pykbroker.registry.refusals import RegistryError
 from pykbroker.registry.registry import Registry, Way
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.requests import ONLOOKER
@@ -41,7 +41,7 @@ def start_registry(
     registry = Registry(way, settings.listeners, is_alone, settings.authenticator, before_request, options)
     try:
         registry.ready(TIMEOUT_S)
-    except Refused as error:
+    except RegistryError as error:
         registry.close()
         raise StartError(f"the schema registry did not become ready: {error}", ExitCode.UNAVAILABLE) from None
     return registry
