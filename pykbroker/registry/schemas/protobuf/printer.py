@@ -7,6 +7,7 @@ their order, because a record identifies its type by the position of the message
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from pykbroker.registry.schemas.protobuf.elements import (
@@ -36,17 +37,18 @@ INDENT = "  "
 IMPORT_ORDER = ("", "public", "weak")
 
 
-def print_file(file: FileElement) -> str:
-    """Return the text of a file.
+def print_file(file: FileElement, *, map_syntax: bool = False) -> str:
+    """Return the text of a file. With `map_syntax`, explicit map entry messages are written as `map<K, V>` fields.
 
     Raises:
         InvalidSchema: The text would be longer than `MAX_OUTPUT`.
     """
-    return ProtoPrinter().print_file(file)
+    return ProtoPrinter(map_syntax).print_file(file)
 
 
 class ProtoPrinter:
-    def __init__(self) -> None:
+    def __init__(self, map_syntax: bool) -> None:
+        self._map_syntax = map_syntax
         self._pieces: list[str] = []
         self._size = 0
         self._indent = ""
@@ -122,6 +124,9 @@ class ProtoPrinter:
 
     def _message(self, header: str, message: MessageElement) -> None:
         fields, groups = split_groups(message.fields)
+        nested: Sequence[object] = message.messages
+        if self._map_syntax:
+            fields, nested = replace_map_entries(fields, message.messages)
         self._block(
             header,
             message.reserved,
@@ -131,7 +136,7 @@ class ProtoPrinter:
             groups,
             message.extensions,
             message.extends,
-            [*message.messages, *message.enums],
+            [*nested, *message.enums],
         )
 
     def _field(self, field: FieldElement) -> None:
@@ -199,6 +204,26 @@ def prefix(word: str) -> str:
 def split_groups(fields: list[FieldElement]) -> tuple[list[FieldElement], list[FieldElement]]:
     """Return the ordinary fields and the groups."""
     return [each for each in fields if not each.group], [each for each in fields if each.group]
+
+
+def replace_map_entries(
+    fields: list[FieldElement], messages: list[MessageElement]
+) -> tuple[list[FieldElement], list[FieldElement | MessageElement]]:
+    """Put each map field in the position of its entry message. Return the other fields and the changed messages.
+
+    A compiler generates the entry message at that position again, so the message indexes do not change.
+    """
+    repeated = {each.type.rpartition(".")[2]: each for each in fields if each.label == "repeated"}
+    nested: list[FieldElement | MessageElement] = []
+    moved: set[int] = set()
+    for message in messages:
+        entry = message.key_and_value() if message.is_map_entry() else None
+        if entry and (field := repeated.pop(message.name, None)):
+            nested.append(replace(field, label="", key_type=entry[0].type, type=entry[1].type))
+            moved.add(id(field))
+        else:
+            nested.append(message)
+    return [each for each in fields if id(each) not in moved], nested
 
 
 def format_ranges(items: Iterable[ReservedItem]) -> str:

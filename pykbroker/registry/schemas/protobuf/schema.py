@@ -85,6 +85,11 @@ class ProtobufSchema(Schema):
         normalizer.remove_extensions(file)
         return print_file(file)
 
+    @lazy_property
+    def with_map_syntax(self) -> str:
+        """The text for Confluent's Go client, whose parser rejects an explicit `option map_entry = true`."""
+        return print_file(self._file, map_syntax=True)
+
     @property
     def field_names(self) -> Collection[str]:
         return {field.name for message in self._file.messages for field in message.fields}

@@ -93,7 +93,7 @@ def check_input(source: str, original: Schema) -> bool:
     assert stored.text == schema.text
     texts = []
     with suppress(InvalidSchema):
-        texts += [schema.without_extensions, schema.normalized]
+        texts += [schema.with_map_syntax, schema.without_extensions, schema.normalized]
     for text in texts:  # Whatever the registry stores or returns, it can parse again.
         parse("PROTOBUF", text, references(), is_stored=True)
     with suppress(InvalidSchema):

@@ -83,6 +83,20 @@ def test_map_does_not_shift_message_indexes() -> None:
     assert [each.name for each in file.message_type[0].nested_type] == ["Inner", "ByNameEntry"]
 
 
+def test_text_for_go_clients_compiles_with_the_same_message_indexes(tmp_path: Path) -> None:
+    members = (
+        "message A {} map<bool, A> a = 1; message B { map<bool, B> b = 1; } map<int32, bool> c = 2; A d = 3;"
+    )
+    descriptor = compile_to_base64(tmp_path, f"{PROTO3} message M {{ {members} }}")
+    text = ProtobufSchema.of(descriptor, (), is_stored=False).with_map_syntax
+    original, recompiled = (
+        FileDescriptorProto.FromString(base64.b64decode(each)).message_type[0]
+        for each in (descriptor, compile_to_base64(tmp_path, text))
+    )
+    assert recompiled.nested_type == original.nested_type
+    assert sorted(recompiled.field, key=lambda each: each.number) == list(original.field)
+
+
 def test_serialized_schema_imports_exactly_what_clients_can_load() -> None:
     text = """syntax = "proto3"; import "missing.proto"; import "facade.proto";
         message M { google.type.Date day = 1 [(missing.rule) = 1, deprecated = "yes"]; Part part = 2; }"""
