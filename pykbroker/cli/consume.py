@@ -1,6 +1,6 @@
-"""`pykbroker consume`: prints the records of a topic.
+"""`pykbroker consume`: print the records of a topic.
 
-The text of a record is made fit for a terminal, unless `--output raw` asks for its bytes.
+Characters that would control a terminal are escaped, except with `--output raw`.
 """
 
 from __future__ import annotations
@@ -35,96 +35,108 @@ def consume(
         "beginning, end, an offset, -N for the last N of each partition, or a time such as 2026-12-20T08:00.",
         usual="beginning",
     ),
-    partitions: tuple[int, ...] = option("--partition N", "May be repeated. [all]"),
-    max_messages: int | None = option("N", "Stop after so many.", least=1),
-    stop_at_end: bool = flag("Do not wait for more than there is now."),
-    keys: bool = flag("Each key and a tab before the value."),
-    headers: bool = flag("The headers as NAME=VALUE,... and a tab before the value."),
-    committed: bool = flag("Leave out what open and aborted transactions have written."),
+    partitions: tuple[int, ...] = option("--partition N", "Read only this partition; may be repeated. [all]"),
+    max_messages: int | None = option("N", "Stop after N records.", least=1),
+    stop_at_end: bool = flag("Stop at the current end of each partition."),
+    keys: bool = flag("Print the key and a tab before each value."),
+    headers: bool = flag("Print the headers as NAME=VALUE,... and a tab before each value."),
+    committed: bool = flag("Skip the records of open and aborted transactions (read_committed)."),
     output: str = option(
         "",
-        "json has all of a record on a line, raw its bytes as they are.",
+        "json prints each record with its metadata on one line; raw prints the bytes unchanged.",
         usual="text",
         among=["text", "json", "raw"],
     ),
-    registry: str | None = schema_registry("Show keys and values by their schemas, which are there."),
+    registry: str | None = schema_registry("Decode keys and values with the schemas in this registry."),
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Print the records of a topic. It waits for more until Ctrl-C."""
+    """Print the records of a topic. Wait for new records until Ctrl-C."""
     from pykbroker.client.offset_target import spans, target_from
     from pykbroker.client.record_receiver import Alone, Wanted
     from pykbroker.client.topic_lookup import topics_named
 
     schemas = source_at(registry)
-    spread = spans(cluster, topics_named(cluster, [topic]), target_from(start, "--from"), None, committed)
-    there = {number: span for (_, number), span in spread.items()}
-    if missing := sorted(set(partitions) - there.keys()):
-        raise Failed(f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(there)}")
-    left = {number: there[number].end for number in partitions or there}
+    ranges = spans(cluster, topics_named(cluster, [topic]), target_from(start, "--from"), None, committed)
+    by_partition = {number: span for (_, number), span in ranges.items()}
+    if missing := sorted(set(partitions) - by_partition.keys()):
+        raise Failed(
+            f"topic {topic} has no partition {missing[0]} with a leader; it has {sorted(by_partition)}"
+        )
+    end_offsets = {number: by_partition[number].end for number in partitions or by_partition}
     if stop_at_end:
-        left = {number: end for number, end in left.items() if there[number].target < end}
-    own = {"isolation.level": "read_committed" if committed else "read_uncommitted"}
-    own |= {"fetch.wait.max.ms": "100"} if stop_at_end else {}
-    offsets = {(topic, number): there[number].target for number in left}
-    source = Alone(cluster, Wanted(topic), offsets, own, is_all=not partitions, waits=not stop_at_end)
-    most = max_messages or -1  # below 0: all
-    has_told = not sys.stderr.isatty()
+        end_offsets = {
+            number: end for number, end in end_offsets.items() if by_partition[number].target < end
+        }
+    settings = {"isolation.level": "read_committed" if committed else "read_uncommitted"}
+    settings |= {"fetch.wait.max.ms": "100"} if stop_at_end else {}
+    offsets = {(topic, number): by_partition[number].target for number in end_offsets}
+    source = Alone(cluster, Wanted(topic), offsets, settings, is_all=not partitions, waits=not stop_at_end)
+    remaining = max_messages or -1  # negative means no limit
+    has_printed_hint = not sys.stderr.isatty()
     try:
-        while left and most:
-            found = source.more()
+        while end_offsets and remaining:
+            records = source.more()
             if stop_at_end:
-                if source.is_missing and not found:
-                    topics_named(cluster, [topic])  # it fails if somebody has deleted the topic meanwhile
-                come = {each.partition: each.offset + 1 for each in found}  # the last of each partition
-                found = [each for each in found if each.offset < left.get(each.partition, 0)]
-                left = {
+                if source.is_missing and not records:
+                    topics_named(cluster, [topic])  # raises if the topic has been deleted
+                positions = {
+                    each.partition: each.offset + 1 for each in records
+                }  # the last record of each partition wins
+                records = [each for each in records if each.offset < end_offsets.get(each.partition, 0)]
+                end_offsets = {
                     number: end
-                    for number, end in left.items()
-                    if come.get(number, 0) < end and (topic, number) not in source.ended
+                    for number, end in end_offsets.items()
+                    if positions.get(number, 0) < end and (topic, number) not in source.ended
                 }
-            elif source.is_reading and not found and not has_told:
-                has_told = True
+            elif source.is_reading and not records and not has_printed_hint:
+                has_printed_hint = True
                 note(f"Waiting for more records of {topic}. Ctrl-C ends.")
-            found = found if most < 0 else found[:most]
-            sys.stdout.buffer.writelines(record_line(each, output, keys, headers, schemas) for each in found)
-            if found:
+            records = records if remaining < 0 else records[:remaining]
+            sys.stdout.buffer.writelines(
+                record_line(each, output, keys, headers, schemas) for each in records
+            )
+            if records:
                 sys.stdout.buffer.flush()
-                most -= len(found) if most > 0 else 0
+                remaining -= len(records) if remaining > 0 else 0
     finally:
         source.close()
 
 
 def record_line(
-    found: Received, output: str, keys: bool, headers: bool, schemas: SchemaSource | None = None
+    received: Received, output: str, keys: bool, headers: bool, schemas: SchemaSource | None = None
 ) -> bytes:
-    """schemas: to decode keys and values by; not for the raw output."""
-    topic, partition, offset, key, value, _ = found
-    named = found.headers if headers or output == "json" else ()
+    """Format one record. `schemas` decodes keys and values, except in the raw output."""
+    topic, partition, offset, key, value, _ = received
+    shown_headers = received.headers if headers or output == "json" else ()
     if output == "json":
         from wire.records import json_lines
         from wire.records.record import Record
 
-        record = Record(offset, found.timestamp, key, value, named)
-        beside = decoded_fields(schemas, key, value, found.headers) if schemas else ""
-        return json_lines.line_of(topic, partition, record, found.is_append_time, beside).encode()
+        record = Record(offset, received.timestamp, key, value, shown_headers)
+        decoded = decoded_fields(schemas, key, value, received.headers) if schemas else ""
+        return json_lines.line_of(topic, partition, record, received.is_append_time, decoded).encode()
     if output == "raw":
-        before = [key or b""] if keys else []
+        prefixes = [key or b""] if keys else []
         if headers:
-            before.append(b",".join(name.encode() + b"=" + (content or b"") for name, content in named))
-        return b"\t".join([*before, value or b""]) + b"\n"
+            prefixes.append(
+                b",".join(name.encode() + b"=" + (content or b"") for name, content in shown_headers)
+            )
+        return b"\t".join([*prefixes, value or b""]) + b"\n"
 
-    def text_of(part: str, data: bytes | None, shown: Callable[[str], str]) -> str:
+    def text_of(part: str, data: bytes | None, escape: Callable[[str], str]) -> str:
         if data is None:
             return "null"
-        text = decoded_text(schemas, part, data, found.headers) if schemas else None
-        return shown(text_of_bytes(data)) if text is None else text
+        text = decoded_text(schemas, part, data, received.headers) if schemas else None
+        return escape(text_of_bytes(data)) if text is None else text
 
     parts = []
     if keys:
         parts.append(text_of("key", key, on_one_line))
     if headers:
         parts.append(
-            ",".join(on_one_line(f"{name}={text_of_bytes(content or b'')}") for name, content in named)
+            ",".join(
+                on_one_line(f"{name}={text_of_bytes(content or b'')}") for name, content in shown_headers
+            )
         )
     parts.append(text_of("value", value, in_lines))
     return "\t".join(parts).encode("utf-8", "backslashreplace") + b"\n"

@@ -90,7 +90,7 @@ class RegistryProcess:
         self._lock = Lock()
 
     def start(self) -> None:
-        """Raises: StartError."""
+        """Start the child and wait until it listens. Raises: StartError."""
         self._wait_until_listening(self._spawn())
         OwnThread(target=self._supervise, name="schema registry supervisor").start()
 
@@ -117,7 +117,7 @@ class RegistryProcess:
         return self._process
 
     def _wait_until_listening(self, process: subprocess.Popen[bytes]) -> None:
-        """Raises: StartError."""
+        """Read the child's reply. Raises: StartError."""
         assert process.stdout is not None
         with process.stdout:
             line = process.stdout.readline()

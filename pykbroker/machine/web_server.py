@@ -136,7 +136,7 @@ class HeaderReader:
         self._remaining = LONGEST_HEAD
 
     def readline(self, limit: int) -> bytes:
-        """Raises: LineTooLong, which results in status 431."""
+        """Read one header line. Raises: LineTooLong, which results in status 431."""
         line = self._file.readline(min(limit, self._remaining))
         self._remaining -= len(line)
         if not self._remaining:
@@ -164,7 +164,7 @@ class WebHandler(BaseHTTPRequestHandler):
         super().handle_one_request()
 
     def parse_request(self) -> bool:
-        """Also return False if the connection was evicted meanwhile, so that a truncated request is not executed."""
+        """Parse the headers. Return False for an evicted connection, so that a truncated request is not executed."""
         self.raw_requestline = NOT_ASCII.sub(lambda match: b"%%%02X" % ord(match[0]), self.raw_requestline)
         stream, self.rfile = self.rfile, HeaderReader(self.rfile)  # type: ignore[assignment]
         try:
@@ -195,7 +195,7 @@ class WebHandler(BaseHTTPRequestHandler):
         return body
 
     def _body(self) -> bytes:
-        """Raises: HttpRefusal."""
+        """Read a body with a Content-Length, or a chunked one. Raises: HttpRefusal."""
         length, coding = self.headers.get("Content-Length"), self.headers.get("Transfer-Encoding")
         if coding is None:
             return self._read("0" if length is None else length, DECIMAL)

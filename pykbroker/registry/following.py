@@ -150,7 +150,7 @@ class Follower:
                 self.rest(RETRY_BACKOFF_S)
 
     def _read_topic(self, cluster: Cluster) -> None:
-        """Raises: Failed, Missing."""
+        """Create or check the topic, then read it until `stop`. Raises: Failed, Missing."""
         is_new = False
         if not is_there(cluster, self.topic):
             self.end, self.failure = 0, None  # read requests need not wait for the topic's creation

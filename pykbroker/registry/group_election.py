@@ -107,6 +107,8 @@ class GroupElection:
                     while not self._is_stopped:
                         member_id = self._run_generation(cluster, member_id)
             except StartError as error:
+                if self._is_stopped:
+                    return
                 logger.info(
                     "The schema registry is not in group %s and keeps trying: %s", self._group_id, error
                 )

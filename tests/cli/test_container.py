@@ -1,4 +1,4 @@
-"""The container image, as far as it can be tried without an engine: its entry point, its scripts and its health check."""
+"""The parts of the container image that need no container engine: its entry point, scripts and health check."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ FOLDER = Path(__file__).parents[2] / "docs" / "container"
         (["kafka-topics.sh", "--list"], ["kafka-topics.sh", "--list"]),
     ],
 )
-def test_what_stands_behind_the_entry_point(given: list[str], arguments: list[str]) -> None:
+def test_entry_point_arguments(given: list[str], arguments: list[str]) -> None:
     assert arguments_of(given) == arguments
 
 
@@ -43,12 +43,12 @@ def test_image_supports_all_schema_types() -> None:
     assert "[auth,registry]" in (FOLDER / "Dockerfile").read_text()
 
 
-def test_another_program_takes_the_place_of_the_entry_point() -> None:
+def test_entry_point_runs_another_program() -> None:
     command = [sys.executable, "-m", "pykbroker", "container", "sh", "-c", "echo $0 $1", "a", "b c"]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "a b c\n"
 
 
-def test_kafkas_scripts_are_where_other_images_have_them(tmp_path: Path) -> None:
+def test_scripts_are_installed_at_the_paths_of_other_images(tmp_path: Path) -> None:
     programs, root = tmp_path / "programs", tmp_path / "root"
     programs.mkdir()
     program = programs / "pykbroker"
@@ -71,12 +71,12 @@ def test_kafkas_scripts_are_where_other_images_have_them(tmp_path: Path) -> None
     assert "exec pykbroker container confluent-run" in (root / "etc/confluent/docker/run").read_text()
 
 
-def test_the_image_is_made_of_files_that_are_there() -> None:
+def test_dockerfile_copies_existing_files() -> None:
     lines = (FOLDER / "Dockerfile").read_text().splitlines()
     copied = [name for line in lines if re.match("COPY [^-]", line) for name in line.split()[1:-1]]
     assert copied
     assert all((FOLDER.parents[1] / name).exists() for name in copied)
 
 
-def test_the_health_check_asks_where_the_broker_answers() -> None:
+def test_health_check_uses_the_console_port() -> None:
     assert f"/dev/tcp/127.0.0.1/{PORT}]" in (FOLDER / "compose.yaml").read_text()

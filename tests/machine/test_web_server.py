@@ -1,4 +1,4 @@
-"""A port on any address, and a web server on it that is short of threads."""
+"""`OpenPort` on each kind of address, and a `WebServer` that runs out of threads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pykbroker.machine import web_server
 from pykbroker.machine.open_port import OpenPort
 from pykbroker.machine.web_server import WebHandler, WebServer
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class FewConnections(WebServer):
@@ -40,8 +40,8 @@ def port() -> Iterator[OpenPort]:
         opened.close()
 
 
-def answer_of(url: str, path: str = "/") -> str:
-    connection = HTTPConnection(urlsplit(url).netloc, timeout=PATIENCE_S)
+def get(url: str, path: str = "/") -> str:
+    connection = HTTPConnection(urlsplit(url).netloc, timeout=TIMEOUT_S)
     try:
         connection.request("GET", path, headers={"Connection": "close"})
         found: str = json.loads(connection.getresponse().read())
@@ -63,40 +63,40 @@ def has_ipv6() -> bool:
     [("localhost", "http://127.0.0.1:"), ("0.0.0.0", "http://127.0.0.1:")]
     + [("::1", "http://[::1]:"), ("::", "http://[::1]:")] * has_ipv6(),
 )
-def test_any_address(host: str, url: str) -> None:
+def test_port_opens_on_any_address(host: str, url: str) -> None:
     port = OpenPort(host, 0, serve, "test")
     try:
         assert port.url.startswith(url)
-        assert answer_of(port.url) == "/"
+        assert get(port.url) == "/"
     finally:
         port.close()
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork")
-def test_a_forked_process_does_not_keep_the_port(port: OpenPort) -> None:
-    """As a worker does that a test leaves behind."""
-    assert answer_of(port.url) == "/"
+def test_forked_process_does_not_keep_the_port(port: OpenPort) -> None:
+    """A test may leave a forked worker running."""
+    assert get(port.url) == "/"
     child = os.fork()
     if not child:
         signal.pause()
     try:
         port.close()
         with pytest.raises(ConnectionRefusedError):
-            answer_of(port.url)
+            get(port.url)
         OpenPort(port.host, port.number, serve, "test").close()
     finally:
         os.kill(child, signal.SIGKILL)
         os.waitpid(child, 0)
 
 
-def test_a_path_as_it_was_typed(port: OpenPort) -> None:
+def test_unencoded_path_is_read_as_utf8(port: OpenPort) -> None:
     with socket.create_connection((port.host, port.number)) as stream:
         stream.sendall("GET /größe/你 HTTP/1.1\r\nConnection: close\r\n\r\n".encode())
         assert stream.makefile().read().endswith('"/gr%C3%B6%C3%9Fe/%E4%BD%A0"\n')
 
 
-def test_connections_that_got_no_thread_take_no_room(port: OpenPort, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert answer_of(port.url) == "/"
+def test_connection_without_a_thread_frees_its_slot(port: OpenPort, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert get(port.url) == "/"
 
     class NoThread:
         def __init__(self, **_: object) -> None: ...
@@ -108,5 +108,5 @@ def test_connections_that_got_no_thread_take_no_room(port: OpenPort, monkeypatch
         patched.setattr(web_server, "OwnThread", NoThread)
         for _ in range(FewConnections.most_connections + 1):
             with pytest.raises(ConnectionError):
-                answer_of(port.url)
-    assert answer_of(port.url) == "/"
+                get(port.url)
+    assert get(port.url) == "/"

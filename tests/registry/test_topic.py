@@ -1,4 +1,4 @@
-"""The topic `_schemas` as others may leave it."""
+"""The registry with a schemas topic that another client has created, deleted or misconfigured."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def registry_of(broker: Broker) -> Registry:
 
 
 @pytest.mark.parametrize("policy", ["delete", "compact,delete"])
-def test_a_topic_that_would_lose_schemas_is_mended(kafka_broker: Broker, policy: str) -> None:
+def test_cleanup_policy_is_changed_to_compact(kafka_broker: Broker, policy: str) -> None:
     kafka_broker.create_topic(TOPIC, 3, config={"cleanup.policy": policy})
     kafka_broker.produce(TOPIC, "no JSON", key="{", partition=0)
     with registry_of(kafka_broker) as registry:
@@ -34,7 +34,7 @@ def test_a_topic_that_would_lose_schemas_is_mended(kafka_broker: Broker, policy:
         assert values["cleanup.policy"] == "compact"
 
 
-def test_who_may_not_mend_it_says_what_helps(kafka_broker: Broker) -> None:
+def test_error_names_the_fix_if_the_policy_cannot_be_changed(kafka_broker: Broker) -> None:
     kafka_broker.create_topic(TOPIC, 1, config={"cleanup.policy": "delete"})
     kafka_broker.faults.on(api="IncrementalAlterConfigs").fail("TOPIC_AUTHORIZATION_FAILED")
     with registry_of(kafka_broker) as registry:
@@ -44,11 +44,11 @@ def test_who_may_not_mend_it_says_what_helps(kafka_broker: Broker) -> None:
 
 
 @pytest.mark.parametrize(
-    ("code", "says"),
+    ("code", "expected"),
     [("TOPIC_AUTHORIZATION_FAILED", "--command-config"), ("KAFKA_STORAGE_ERROR", "the disk failed")],
 )
-def test_a_write_that_is_refused_says_why(
-    kafka_broker: Broker, monkeypatch: pytest.MonkeyPatch, code: str, says: str
+def test_rejected_write_reports_the_cause(
+    kafka_broker: Broker, monkeypatch: pytest.MonkeyPatch, code: str, expected: str
 ) -> None:
     with registry_of(kafka_broker) as registry:
         register(registry.url, "orders", '"int"')
@@ -56,12 +56,12 @@ def test_a_write_that_is_refused_says_why(
             patched.setattr(writing, "PATIENCE_MS", 1)
             status, answer = ask(registry.url, "POST", "/subjects/bills/versions", {"schema": '"long"'})
             assert status == 500
-            assert says in answer["message"]
+            assert expected in answer["message"]
         assert register(registry.url, "bills", '"long"') == 2
 
 
-def test_a_topic_that_was_made_anew_is_read_from_its_beginning(kafka_broker: Broker) -> None:
-    """It has more records than the old one when the registry looks again."""
+def test_recreated_topic_is_read_from_its_beginning(kafka_broker: Broker) -> None:
+    """The new topic is longer than the old one, so the end offset does not reveal the change."""
     with registry_of(kafka_broker) as registry:
         assert register(registry.url, "old", '"int"') == 1
         with kafka_broker.faults.on(api="Fetch", client_id="registry").hold():

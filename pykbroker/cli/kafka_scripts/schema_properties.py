@@ -189,7 +189,7 @@ def subject_name(properties: Properties, topic: str, part: str, record: Callable
 
 
 def record_name(source: SchemaSource, document: Document | None, message_type: str | None) -> str:
-    """Raises: ValueError."""
+    """Return the name for the record name strategies. Raises: ValueError."""
     name = message_type or (None if document is None else type_name(source.parse(document)))
     if name is None:
         raise ValueError("this subject name strategy needs a schema with a record name, a message or a title")

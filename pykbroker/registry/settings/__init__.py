@@ -154,7 +154,7 @@ def is_installed(module: str) -> bool:
 
 
 def read_topic(properties: Properties) -> SchemasTopic:
-    """Raises: ConfigError."""
+    """Read the name and replication factor of the schemas topic. Raises: ConfigError."""
     default = SchemasTopic()
     return SchemasTopic(
         properties.text("kafkastore.topic") or default.name,
@@ -163,7 +163,7 @@ def read_topic(properties: Properties) -> SchemasTopic:
 
 
 def read_default_config(properties: Properties) -> dict[str, Any]:
-    """Raises: ConfigError."""
+    """Read the defaults of all subjects, as fields of a CONFIG record. Raises: ConfigError."""
     fields = {
         "compatibilityLevel": properties.choice("schema.compatibility.level", COMPATIBILITY_LEVELS),
         "validateFields": properties.boolean("schema.validate.fields"),

@@ -100,7 +100,7 @@ def check_unused(properties: Properties) -> None:
 
 
 def reason_to_ignore(properties: Properties, name: str) -> str:
-    """Raises: ConfigError if the property must not be ignored."""
+    """Return the reason for the notice. Raises: ConfigError if the property must not be ignored."""
     value = properties.text(name)
     if name in REJECTED:
         if not {each.lower() for each in list_of(value)} <= {each.lower() for each in REJECTED[name]}:

@@ -67,7 +67,7 @@ def read_listeners(
 
 
 def parse_listeners(properties: Properties, default_host: str) -> list[ListenerSpec]:
-    """Raises: ConfigError."""
+    """Parse `listeners`, or else the deprecated `port`. Raises: ConfigError."""
     urls = properties.listing("listeners")
     port = properties.integer("port", 0, HIGHEST_PORT)
     pairs = [entry.lower().partition(":") for entry in properties.listing("listener.protocol.map")]
@@ -127,7 +127,7 @@ def client_authentication(properties: Properties, prefix: str) -> str | None:
 
 
 def reject_tls_without_https(properties: Properties, prefix: str) -> None:
-    """Raises: ConfigError if the properties with this prefix ask for TLS."""
+    """Check a plain HTTP listener. Raises: ConfigError if the properties with this prefix ask for TLS."""
     fix = "it has no effect without TLS; use an https:// listener, or remove it"
     if client_authentication(properties, prefix) not in (None, "none"):
         raise properties.error(properties.names(f"{prefix}ssl.client.auth")[0], fix)
@@ -158,7 +158,7 @@ def own_prefix(spec: ListenerSpec) -> str:
 
 
 def server_tls(properties: Properties, spec: ListenerSpec) -> ServerTls | None:
-    """Raises: ConfigError."""
+    """Load the key store of an HTTPS listener. Raises: ConfigError."""
     if spec.scheme == "http":
         reject_tls_without_https(properties, own_prefix(spec))
         return None

@@ -97,7 +97,7 @@ def connect_locally(
 
 
 def listener_with_protocol(listeners: Sequence[ListenerAddress], protocol: str) -> ListenerAddress:
-    """Raises: ConfigError."""
+    """Return the first listener with this security protocol. Raises: ConfigError."""
     for listener in listeners:
         if listener.protocol == protocol:
             return listener
@@ -200,7 +200,7 @@ class AnyAuthenticator:
         self._authenticators = authenticators
 
     def check(self, authorization: str | None) -> None:
-        """Raises: HttpRefusal."""
+        """Check the Authorization header of a request. Raises: HttpRefusal."""
         *others, last = self._authenticators
         for authenticator in others:
             with suppress(HttpRefusal):

@@ -76,14 +76,14 @@ class Properties:
         return list_of(self.text(name))
 
     def boolean(self, name: str) -> bool | None:
-        """Raises: ConfigError."""
+        """Return None if the property is not set. Raises: ConfigError."""
         try:
             return yes_or_no(text) if (text := self.text(name)) else None
         except ValueError:
             raise self.error(name, "use true or false") from None
 
     def integer(self, name: str, minimum: int, maximum: int = (1 << 31) - 1) -> int | None:
-        """Raises: ConfigError."""
+        """Return None if the property is not set. Raises: ConfigError."""
         if not (text := self.text(name)):
             return None
         if not (text.isdecimal() and len(text) < 20 and minimum <= int(text) <= maximum):

@@ -154,7 +154,7 @@ class AvroReader:
 
 
 def choose(choices: Sequence[T], position: int) -> T:
-    """Raises: ValueError."""
+    """Return the symbol or the branch at an index from the data. Raises: ValueError."""
     if not 0 <= position < len(choices):
         raise ValueError(f"the data is damaged: it selects index {position} of {len(choices)} choices")
     return choices[position]

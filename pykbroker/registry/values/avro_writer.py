@@ -215,7 +215,7 @@ class AvroWriter:
         return candidates
 
     def _scalar(self, kind: AvroType, value: Json) -> bytes:
-        """Raises: ValueError with the reason, which may be empty."""
+        """Encode a primitive, enum or fixed value. Raises: ValueError with the reason, which may be empty."""
         if isinstance(kind, Enum):
             if not isinstance(value, str) or value not in symbol_positions(kind):
                 raise ValueError(f"use one of {shortened(', '.join(kind.symbols[:80]), 80)}")
@@ -282,7 +282,7 @@ STRING = AvroType("string")
 
 
 def check_field_names(record: Record, value: dict[str, Json]) -> None:
-    """Raises: TypeMismatch."""
+    """Reject fields that the record does not declare. Raises: TypeMismatch."""
     for name in value:
         if name not in field_names(record):
             raise TypeMismatch(

@@ -31,7 +31,7 @@ class ExactFloat(float):
 
 
 def parse_float(text: str) -> float:
-    """Raises: ValueError."""
+    """Return a float, or an `ExactFloat` if printing would change the text. Raises: ValueError."""
     number = float(text)
     if repr(number) == text:
         return number
@@ -42,7 +42,7 @@ def parse_float(text: str) -> float:
 
 
 def parse_int(text: str) -> int:
-    """Raises: ValueError."""
+    """Parse an integer of at most MAX_DIGITS digits. Raises: ValueError."""
     return int(text if len(text) <= MAX_DIGITS else decimal_of(text))
 
 

@@ -70,7 +70,7 @@ def read_varint(data: bytes, position: int) -> tuple[int, int]:
 
 
 def read_unsigned_varint(data: bytes | memoryview, position: int) -> tuple[int, int]:
-    """Raises: ValueError."""
+    """Return the varint at `position`, and the position after it. Raises: ValueError."""
     value = 0
     for count, byte in enumerate(data[position : position + MAX_VARINT_BYTES]):
         value |= (byte & 0x7F) << 7 * count

@@ -47,7 +47,7 @@ class AnyTypes:
         self._pool = schema.pool
 
     def FindMessageTypeByName(self, name: str) -> Descriptor:
-        """Raises: ValueError."""
+        """Return the descriptor of a type. Raises: ValueError."""
         with suppress(KeyError):
             descriptor: Descriptor = self._pool.FindMessageTypeByName(name)
             return descriptor
@@ -62,7 +62,7 @@ class AnyTypes:
 
 
 def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool) -> Json:
-    """Without `keep_field_names`, fields get their JSON names, such as fieldName. Raises: ValueError."""
+    """Decode a message. Without `keep_field_names`, fields get JSON names such as fieldName. Raises: ValueError."""
     try:
         indexes, rest = read_indexes(frame.data if frame.indexes is None else frame.indexes)
         return message_to_json(
@@ -77,7 +77,7 @@ def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool)
 def message_to_json(
     schema: ProtobufSchema, indexes: Sequence[int], data: bytes, keep_field_names: bool
 ) -> Json:
-    """Raises: ValueError."""
+    """Decode the message type that the indexes select. Raises: ValueError."""
     message = new_message(schema, indexes)
     try:
         # A message takes at least two bytes and a field ten characters, so most data needs no counting.

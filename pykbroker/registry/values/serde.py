@@ -93,7 +93,7 @@ class Serializer(NamedTuple):
     is_confluent_form: bool = False
 
     def serialize(self, text: str | bytes) -> bytes:
-        """Raises: ValueError, which says what is wrong."""
+        """Return the schema ID followed by the encoded value. Raises: ValueError, which says what is wrong."""
         name = f"the {self.part}"
         try:
             value = parse_typed(text if isinstance(text, str) else text.decode())
@@ -120,7 +120,7 @@ class Serializer(NamedTuple):
 
 
 def validate_json(schema: JsonSchema, value: Json, name: str) -> None:
-    """Raises: ValueError."""
+    """Validate a value, comparing its numbers exactly. Raises: ValueError."""
     from pykbroker.registry.schemas.json_schema.validators import refusal
 
     if reason := refusal(schema, map_floats(value, decimal_of)):
