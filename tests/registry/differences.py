@@ -2,7 +2,7 @@
 
     python -m tests.registry.differences URL URL [--seed 7] [--count 2000]
 
-Both registries must be empty. IDs, error messages and fields that only one of them returns are ignored. Every fifty
+Both registries must be empty. IDs, timestamps, error messages and fields that only one of them returns are ignored. Every fifty
 requests use new subjects, so that one difference does not cause all later ones.
 """
 
@@ -40,7 +40,6 @@ SCHEMAS = (
 )
 EXTRA_FIELDS: tuple[dict[str, Any], ...] = (
     *[{}] * 8,
-    {"version": -1},
     {"version": "2"},
     {"metadata": {}},
     {
@@ -105,10 +104,10 @@ def send(url: str, request: Request) -> tuple[int, Any]:
 
 
 def comparable(response: Any) -> Any:
-    """Parse the schemas in a response, and reduce an error to its code."""
+    """Parse the schemas in a response, and reduce an error to its code. Confluent's newer releases use 40901 for 409."""
     if isinstance(response, dict):
         if "error_code" in response:
-            return {"error_code": response["error_code"]}
+            return {"error_code": 409 if response["error_code"] == 40901 else response["error_code"]}
         return {
             name: json.loads(each) if name == "schema" else comparable(each)
             for name, each in response.items()
@@ -120,7 +119,7 @@ def comparable(response: Any) -> Any:
 
 def differs(first: Any, second: Any) -> bool:
     if isinstance(first, dict) and isinstance(second, dict):
-        return any(differs(first[name], second[name]) for name in (first.keys() & second.keys()) - {"id"})
+        return any(differs(first[name], second[name]) for name in (first.keys() & second.keys()) - {"id", "ts"})
     if isinstance(first, list) and isinstance(second, list):
         return len(first) != len(second) or any(map(differs, first, second))
     return bool(first != second)

@@ -334,7 +334,7 @@ def get_cluster_id(request: RestRequest) -> Any:
     except StartError as error:
         raise store_failed(str(error)) from None
     clusters = {"kafka-cluster": kafka_cluster, "schema-registry-cluster": group}
-    return {"scope": {"path": [], "clusters": clusters}, "id": ""}
+    return {"scope": {"path": [], "clusters": clusters}}
 
 
 def get_server_version(request: RestRequest) -> Any:

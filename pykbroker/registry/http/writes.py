@@ -99,7 +99,7 @@ def delete_mode(request: RestRequest) -> Command:
 
 
 def mode_response(request: RestRequest, mode: str | None) -> Any:
-    return {} if mode is None else {"mode": mode}
+    return {"mode": mode}
 
 
 def delete_context(request: RestRequest) -> Command:
