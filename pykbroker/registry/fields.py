@@ -6,14 +6,17 @@ takes a value that is not null, and raises ValueError with what it expected.
 
 from __future__ import annotations
 
+import json
+import json.scanner
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
 Document = Mapping[str, Any]
 Converter = Callable[[Any], Any]
 MAX_INT = 2**31 - 1
+MAX_C_PARSER_LENGTH = 100_000
 
 
 class FloatLiteral(str):
@@ -22,6 +25,31 @@ class FloatLiteral(str):
 
 class InvalidField(ValueError):
     """A field has the wrong type. The message names the field."""
+
+
+def parse_json(text: str, parse_float: Callable[[str], Any] | None) -> Any:
+    """Parse strict JSON without stalling other threads. Raise ValueError or RecursionError.
+
+    The C parser holds the GIL until it is done, which takes 300 ms for a megabyte of empty arrays. So a long text goes
+    through the standard library's Python parser.
+    """
+    decoder = json.JSONDecoder(parse_float=parse_float, parse_constant=reject_constant)
+    if len(text) > MAX_C_PARSER_LENGTH:
+        decoder.scan_once = json.scanner.py_make_scanner(decoder)  # type: ignore[attr-defined]
+    return decoder.decode(text)
+
+
+def reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not a JSON number")
+
+
+def count_values(value: Any) -> int:
+    """Return the number of JSON values in a document, including the objects and arrays."""
+    values = [value]
+    for item in values:  # The list grows during the loop.
+        if isinstance(item, dict | list):
+            values += item.values() if isinstance(item, dict) else item
+    return len(values)
 
 
 def read_field(document: Document, name: str, convert: Callable[[Any], T]) -> T | None:

@@ -2,8 +2,8 @@
 
     python -m tests.registry.differences URL URL [--seed 7] [--count 2000]
 
-Both registries must be empty. IDs, timestamps, error messages and fields that only one of them returns are ignored. Every fifty
-requests use new subjects, so that one difference does not cause all later ones.
+Both registries must be empty. IDs, timestamps, error messages and fields that only one of them returns are ignored. Every
+fifty requests use new subjects, so that one difference does not cause all later ones.
 """
 
 from __future__ import annotations
@@ -119,7 +119,9 @@ def comparable(response: Any) -> Any:
 
 def differs(first: Any, second: Any) -> bool:
     if isinstance(first, dict) and isinstance(second, dict):
-        return any(differs(first[name], second[name]) for name in (first.keys() & second.keys()) - {"id", "ts"})
+        return any(
+            differs(first[name], second[name]) for name in (first.keys() & second.keys()) - {"id", "ts"}
+        )
     if isinstance(first, list) and isinstance(second, list):
         return len(first) != len(second) or any(map(differs, first, second))
     return bool(first != second)

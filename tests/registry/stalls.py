@@ -60,15 +60,15 @@ WORKLOADS: dict[str, Callable[[int], dict[str, Any]]] = {
         if v
         else {"properties": {"a" * n: {} for n in range(900, 1000)}},
     ),
-    "protobuf-messages": lambda v: proto("".join(f"message M{n}{{string a=1;}}" for n in range(20_000 + v))),
+    "protobuf-messages": lambda v: proto("".join(f"message M{n}{{string a=1;}}" for n in range(15_000 + v))),
     "protobuf-fields": lambda v: proto(
         "message M{" + "".join(f"bool f{n}={n};" for n in range(20_000, 50_000 + v)) + "}"
     ),
     "protobuf-enum": lambda v: proto("enum E{" + "".join(f"V{n}={n};" for n in range(40_000 + v)) + "}"),
     "protobuf-lexical-error": lambda v: proto("/* " * 300_000),
-    "metadata": lambda v: body("AVRO", '"int"', metadata={"properties": {str(n): v for n in range(70_000)}}),
+    "metadata": lambda v: body("AVRO", '"int"', metadata={"properties": {str(n): v for n in range(4900)}}),
     "rules": lambda v: body(
-        "AVRO", '"int"', ruleSet={"domainRules": [{"name": f"r{n}", "type": v} for n in range(9000)]}
+        "AVRO", '"int"', ruleSet={"domainRules": [{"name": f"r{n}", "type": v} for n in range(1600)]}
     ),
     "body-arrays": lambda v: body("AVRO", '"int"', unknown=[[]] * 650_000),
 }

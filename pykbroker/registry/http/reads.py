@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from pykbroker.errors import StartError
@@ -71,6 +72,16 @@ def formatted(request: RestRequest, version: Version) -> Version:
         with invalid_schema_errors(version.type):
             version = version._replace(
                 text=format_schema(load(request.subjects, version)), md5=version.digest
+            )
+    elif (
+        request.client_version.startswith("go/")
+        and version.type == "PROTOBUF"
+        and "map_entry" in version.text
+    ):
+        # Confluent's Go deserializer cannot parse the option map_entry, which Java and Python clients register.
+        with suppress(RegistryError), invalid_schema_errors(version.type):
+            version = version._replace(
+                text=load(request.subjects, version).with_map_syntax, md5=version.digest
             )
     if request.param("referenceFormat") == "qualified":
         references = tuple(

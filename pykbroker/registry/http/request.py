@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeVar
 
-from pykbroker.machine.web_server import reject_constant
 from pykbroker.registry.contracts import parse_metadata, parse_rule_set
 from pykbroker.registry.decisions.commands import LATEST, SchemaRequest
 from pykbroker.registry.fields import (
@@ -18,6 +17,8 @@ from pykbroker.registry.fields import (
     as_int,
     as_list,
     as_string,
+    count_values,
+    parse_json,
     read_field,
 )
 from pykbroker.registry.names import (
@@ -32,6 +33,8 @@ from pykbroker.registry.subjects import Subjects
 
 T = TypeVar("T")
 INTEGER = re.compile("[-+]?[0-9]{1,10}")
+MAX_FIELD_VALUES = 5000
+"""The limit for references, metadata and rule sets, which are merged and hashed under the write lock."""
 
 
 class RestRequest(NamedTuple):
@@ -40,6 +43,7 @@ class RestRequest(NamedTuple):
     Attributes:
         path_params: The path segments that matched a `*` of the route.
         context: The context from a `/contexts/NAME` prefix of the path, or the default context.
+        client_version: The Confluent-Client-Version header, such as "go/2.12.0", or an empty string.
         cluster_ids: Returns the Kafka cluster ID and the registry's group ID.
     """
 
@@ -48,6 +52,7 @@ class RestRequest(NamedTuple):
     context: str
     query: Mapping[str, list[str]]
     body: Document
+    client_version: str
     cluster_ids: Callable[[], tuple[str, str]]
 
     # The path
@@ -116,6 +121,10 @@ class RestRequest(NamedTuple):
     # The body
 
     def field(self, name: str, convert: Callable[[Any], T | None]) -> T | None:
+        if count_values(self.body.get(name)) > MAX_FIELD_VALUES:
+            raise RegistryError(
+                42209, f"The field {name} is too large: the limit is {MAX_FIELD_VALUES} JSON values"
+            )
         try:
             return read_field(self.body, name, convert)
         except InvalidField as error:
@@ -149,10 +158,7 @@ def as_reference(value: Any) -> Reference:
 
 def parse_body(data: bytes) -> Document:
     try:
-        # The lambda lets other threads run: the C parser holds the GIL between calls into Python.
-        body = json.loads(
-            data or b"{}", parse_float=lambda text: FloatLiteral(text), parse_constant=reject_constant
-        )
+        body = parse_json(data.decode(json.detect_encoding(data)) or "{}", FloatLiteral)
     except (ValueError, RecursionError) as error:
         raise RegistryError(400, f"The request body is not valid JSON: {error}") from None
     if not isinstance(body, dict):

@@ -187,8 +187,9 @@ class RegistryHandler(WebHandler):
         except ValueError as error:
             raise HttpRefusal(400, str(error)) from None
         parts = registry.ready(LOAD_TIMEOUT_S)
+        client = self.headers.get("Confluent-Client-Version", "")
         request = RestRequest(
-            parts.follower.subjects, route.path_params, context, query, body, registry.cluster_ids
+            parts.follower.subjects, route.path_params, context, query, body, client, registry.cluster_ids
         )
         return (
             self._write(handler, request, data, parts)

@@ -12,8 +12,9 @@ import re
 from decimal import Decimal, InvalidOperation
 from typing import Any
 
+from pykbroker.registry.fields import parse_json
 from pykbroker.registry.schemas.schema import InvalidSchema
-from pykbroker.text.json_text import json_of
+from pykbroker.text.json_text import explained
 
 Json = Any
 MAX_DEPTH = 200
@@ -39,7 +40,9 @@ def loads(text: str, *, allow_comments: bool = False, exact_numbers: bool = Fals
             lambda match: match[0] if match[0][0] == '"' else "\n" * match[0].count("\n"), text
         )
     try:
-        return json_of(text, parse_float=parse_decimal if exact_numbers else None)
+        return parse_json(text, parse_decimal if exact_numbers else None)
+    except json.JSONDecodeError as error:
+        raise InvalidSchema(f"the schema is not valid JSON: {explained(text, error, 1)}") from None
     except ValueError as error:
         raise InvalidSchema(f"the schema is not valid JSON: {error}") from None
 

@@ -98,6 +98,11 @@ class Schema(ABC):
         return self.text
 
     @property
+    def with_map_syntax(self) -> str:
+        """The text for Confluent's Go client. Protobuf writes `map<K, V>` instead of a `map_entry` message."""
+        return self.text
+
+    @property
     def field_names(self) -> Collection[str]:
         """The names of the top-level fields, which `validateFields` checks against the reserved names."""
         return ()

@@ -241,6 +241,7 @@ def test_invalid_rules_are_rejected(client: Client) -> None:
         ("POST /subjects/a/versions", {"schema": '"int"', "metadata": {"properties": {"a": {}}}}, 400),
         ("POST /subjects/a/versions", {"schema": '"int"', "metadata": {"tags": {"a": "b"}}}, 400),
         ("POST /subjects/a/versions", {"schema": '"int"', "ruleSet": {"domainRules": [1]}}, 400),
+        ("POST /subjects/a/versions", {"schema": '"int"', "metadata": {"sensitive": [0] * 5000}}, 42209),
         ("PUT /config/a", {"defaultMetadata": {"properties": 5}}, 400),
     ],
 )
@@ -358,3 +359,22 @@ def test_responses_on_one_connection_have_the_requested_type_and_no_stray_body(c
 def test_unpaired_surrogate_is_stored(client: Client) -> None:
     text = client.register("a", '{"pattern":"[\\ud800-\\udbff]"}', schemaType="JSON")["schema"]
     assert client("GET /schemas/ids/1")["schema"] == text == '{"pattern":"[\ud800-\udbff]"}'
+
+
+def test_go_client_gets_protobuf_maps_in_map_syntax(client: Client) -> None:
+    entry = "message CountsEntry { option map_entry = true; string key = 1; int32 value = 2; }"
+    text = f'syntax = "proto3"; message Order {{ repeated CountsEntry counts = 1; {entry} }}'
+    guid = client.register("a", text, schemaType="PROTOBUF")["guid"]
+    for path in "/schemas/ids/1", f"/schemas/guids/{guid}", "/subjects/a/versions/1":
+        assert "map_entry" in client(f"GET {path}")["schema"]
+        for_go = client(f"GET {path}", None, 200, **{"Confluent-Client-Version": "go/2.12.0"})
+        assert "map<string, int32> counts" in for_go["schema"]
+        assert for_go["guid"] == guid
+
+
+def test_ignore_extensions_omits_custom_options(client: Client) -> None:
+    client.register(
+        "a", 'syntax = "proto3"; message A { string id = 1 [(note) = "x"]; }', schemaType="PROTOBUF"
+    )
+    assert "(note)" in client("GET /schemas/ids/1")["schema"]
+    assert "(note)" not in client("GET /schemas/ids/1?format=ignore_extensions")["schema"]
