@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.dispatch import Disconnect
 from pykbroker.core.security.acls import Filter
 from pykbroker.errors import ApiError
+from pykbroker.server.net.connection import Disconnect
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

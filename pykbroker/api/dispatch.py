@@ -1,29 +1,30 @@
-"""From a frame to an answer: header, gate, parse, handle, build.
+"""Turn a request frame into a response frame: read the header, parse the body, call the handler, encode the response.
 
-The gate is the table of what is served: an unknown key or version, or a body that does not parse, ends the connection with
-one line (ProtocolError); there is no answer that such a client could read. ApiVersions above our range is the one
-exception (KIP-511): its body is not parsed, and it is answered in version 0 with error 35 and one row, its own.
+Kafka's counterpart is KafkaApis. The parser, handler and encoder of an (API key, version) pair are bound at its first
+request. A request is parsed in the receive buffer, which may hold further requests, so the parser is given the end of the
+frame. As in Kafka, bytes after a complete body are ignored.
 
-What one (key, version) needs is bound once, at its first request: parser, handler, builder. Bytes behind a complete body
-are ignored, as Kafka does. A request lies in a buffer that may hold the next ones behind it, so the parser is told where its
-frame ends.
+An unsupported API key or version, or a body that cannot be parsed, closes the connection with one log line (ProtocolError),
+because such a client could not read any response. The exception is an ApiVersions request that is too new (KIP-511): its
+body is not parsed, and it gets a version 0 response with UNSUPPORTED_VERSION and the supported range of ApiVersions.
 
-What clients say again and again takes a shorter way: a Produce request like the last one of its connection is read in part
-(repeated_produce.py), and Metadata that somebody has been told is not made again (server/cluster/kept_answers.py). Where
-others stand between requests and handlers (`Around`), both see each request whole.
+Two kinds of repeated request have a fast path: a Produce like the connection's previous one (repeated_produce.py), and a
+Metadata request whose response is cached (server/cluster/kept_answers.py). Both are off while handlers are wrapped
+(`Around`), because the wrappers must see every request.
 
-Errors: an ApiError for the whole request becomes the answer that the handler's module makes of it (`refuse(ctx, request,
-error)`), or the response's own error_code, with the code that clients of this version take (error_codes.py). Anything else
-is a bug: one traceback, and UNKNOWN_SERVER_ERROR the same way, also where the answer cannot be written. If there can be no
-answer at all, the connection ends; nothing reaches beyond it.
+An ApiError for the whole request becomes the response that the handler module's `refuse(ctx, request, error)` returns, or
+else the response's `error_code`. The code is mapped to one that clients of that version know (error_codes.py). Any other
+exception, including one from encoding the response, is a bug: it is logged with its traceback and reported as
+UNKNOWN_SERVER_ERROR. If no response is possible at all, the connection is closed. No failure affects another connection.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
+from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
@@ -31,7 +32,7 @@ from pykbroker.api.bound_apis import API_VERSIONS, LARGE, PRODUCE, Around, Bound
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import told_error
 from pykbroker.api.long_requests import RequestThreads, free
-from pykbroker.api.repeated_produce import MOST_UNLIKE, RepeatedProduce, repeatable
+from pykbroker.api.repeated_produce import MAX_MISSES, RepeatedProduce, make_template
 from pykbroker.api.served_versions import BY_KEY
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 METADATA = 3
-OF_CONTROLLER = (
+CONTROLLER_APIS = (
     "CreateTopics",
     "DeleteTopics",
     "CreatePartitions",
@@ -55,344 +56,361 @@ OF_CONTROLLER = (
     "AlterPartitionReassignments",
     "ListPartitionReassignments",
 )
-"""What clients ask of the controller alone."""
-LARGEST = 4 * 1024 * 1024  # bytes of a request without records
-LONG_TO_FREE = 256 * 1024  # bytes of a request whose objects take more than a millisecond to be freed
-TOLD_EACH = 3  # faults of one host with the same reason; then only the 10th, 100th ...
-LINES_OF_ONE_HOST = 100  # whatever the reasons, with the same effect
-HEADER = struct.Struct(">hhih")  # key, version, correlation id, length of the client id
-MALFORMED = (WireError, UnicodeDecodeError, IndexError)
-
-
-class Disconnect(ProtocolError):
-    """A handler's way to close the connection without an answer (acks=0 and the append failed)."""
-
-
-RepeatedQuestion = tuple[KeptAnswers, tuple[bytes, int, tuple[str, str, int], int]]
-"""A question that may be asked again, and where its answer is kept."""
+"""The client requests that only the controller can handle."""
+MAX_BYTES_WITHOUT_RECORDS = 4 * 1024 * 1024
+SLOW_TO_FREE_BYTES = 256 * 1024  # the objects of a larger request take more than a millisecond to free
+# Past these counts, only the 10th, 100th ... warning is logged.
+WARNINGS_PER_REASON = 3  # for one host and one reason
+WARNINGS_PER_HOST = 100
+REQUEST_HEADER = struct.Struct(">hhih")  # API key, version, correlation ID, length of the client ID
+PARSE_ERRORS = (WireError, UnicodeDecodeError, IndexError)
 
 Serve = Callable[[Connection, Buffer, int, int], Any]
-"""See `server.net.connection.Service`."""
+"""The signature of `server.net.connection.Service.serve`."""
+
+
+class MetadataCacheMiss(NamedTuple):
+    """A Metadata request whose response is not cached yet, and the cache of the cluster image at its arrival."""
+
+    cache: KeptAnswers
+    key: Hashable
+    request_bytes: int
+    controller_id: int
+
+    def is_cacheable(self, response: MetadataResponse) -> bool:
+        """Return whether the response is right for every client that sends the same request to this image.
+
+        It is not if a topic is missing, because the request may create the topic or report it to the controller. Nor is it
+        if the controller changed while the response was being built.
+        """
+        return (
+            bool(response.topics)
+            and response.controller_id == self.controller_id
+            and not any(topic.error_code for topic in response.topics)
+        )
+
+    def store(self, body: list[Buffer]) -> None:
+        self.cache.keep(self.key, body, self.request_bytes + sum(map(len, body)))
 
 
 class ClientContext(Context):
-    """With what only the dispatcher knows of a client.
+    """A connection's context, with the state of the Produce fast path.
 
-    last_produce: its last Produce request, if the next one may say the same; unlike: how many in a row did not.
+    Attributes:
+        last_produce: The template of the previous Produce request, if the next one may match it.
+        produce_misses: The number of consecutive Produce requests that did not match a template.
     """
 
-    __slots__ = ("last_produce", "unlike")
+    __slots__ = ("last_produce", "produce_misses")
 
-    def __init__(self, *surroundings: Any) -> None:
-        super().__init__(*surroundings)
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
         self.last_produce: RepeatedProduce | None = None
-        self.unlike = 0
+        self.produce_misses = 0
 
 
 class Dispatcher:
-    """The service behind all connections of one broker."""
+    """Route the requests of all connections of one broker to their handlers."""
 
     def __init__(self, broker: Services, *around: Around) -> None:
-        """around: from the handler outwards."""
+        """`around` are the handler wrappers, innermost first."""
         self._broker = broker
         self.serve: Serve = self.answer_to
         self._around = around
         self._bound: dict[tuple[int, int], Bound] = {}
         self._threads = RequestThreads(broker.world.threads)
-        self._faults = Repetitions(broker.clock.monotonic_ms, freely=TOLD_EACH)
-        self._told = Repetitions(broker.clock.monotonic_ms, freely=LINES_OF_ONE_HOST)
+        self._warnings_by_reason = Repetitions(broker.clock.monotonic_ms, freely=WARNINGS_PER_REASON)
+        self._warnings_by_host = Repetitions(broker.clock.monotonic_ms, freely=WARNINGS_PER_HOST)
 
     def surround(self, *around: Around, measured: Callable[[Dispatcher], Serve] | None = None) -> None:
-        """From the next request on. around: as in the constructor. measured: makes what stands in for `answer_to`."""
+        """Replace the handler wrappers, from the next request on. `measured` creates a wrapper for `answer_to` itself."""
         self._around = around
         self._bound.clear()
         self.serve = self.answer_to if measured is None else measured(self)
 
-    def context_of(self, connection: Connection) -> ClientContext:
-        """For its first request."""
-        made = connection.context = ClientContext(self._broker, connection, self._threads, self.complain)
-        return made
+    def create_context(self, connection: Connection) -> ClientContext:
+        ctx = connection.context = ClientContext(self._broker, connection, self._threads, self.complain)
+        return ctx
 
     def answer_to(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
-        """See `server.net.connection.Service`."""
+        """Process the request in `buffer[start:end]`, as `server.net.connection.Service.serve` specifies."""
         ctx = connection.context
         if ctx is None:
-            ctx = self.context_of(connection)
-        last = ctx.last_produce
+            ctx = self.create_context(connection)
+        template = ctx.last_produce
         if (
-            last is not None
+            template is not None
             and not self._around
-            and (correlation_id := last.read(buffer, start, end)) is not None
+            and (correlation_id := template.match(buffer, start, end)) is not None
         ):
-            ctx.version, ctx.client_id, ctx.unlike = last.bound.version, last.client_id, 0
-            made = self._answer(last.bound, ctx, correlation_id, last.request, last=last)
-            if ctx.last_produce is not None:  # nobody needs the request any more
-                last.row.records = None
-            return made
-        at = start + HEADER.size
+            ctx.version, ctx.client_id, ctx.produce_misses = template.bound.version, template.client_id, 0
+            answer = self._respond(template.bound, ctx, correlation_id, template.request, None, template)
+            if ctx.last_produce is not None:  # the request is not waiting, so release its view of the buffer
+                template.partition_data.records = None
+            return answer
+        at = start + REQUEST_HEADER.size
         if at > end:
             raise ProtocolError(f"a request of {end - start} bytes is too short for a header")
-        key, version, correlation_id, length = HEADER.unpack_from(buffer, start)
+        key, version, correlation_id, length = REQUEST_HEADER.unpack_from(buffer, start)
         bound = self._bound.get((key, version)) or self._bind(key, version)
-        asked: RepeatedQuestion | None = None
+        miss: MetadataCacheMiss | None = None
         try:
             if length > 0:
                 ctx.client_id = str(buffer[at : at + length], "utf-8")
                 at += length
                 if at > end:
-                    raise WireError(f"a client id of {length} bytes runs past the request")
+                    raise WireError(f"a client ID of {length} bytes extends past the end of the request")
             else:
                 ctx.client_id = None if length < 0 else ""
-            if bound is None:  # ApiVersions of a version that we do not know
+            if bound is None:  # an unsupported version of ApiVersions
                 from pykbroker.api.handlers import api_versions
 
                 return api_versions.unsupported(correlation_id)
             if bound.flexible_header:
-                at = at + 1 if at < end and not buffer[at] else skip_tags(buffer, at, end)
+                at = at + 1 if at < end and not buffer[at] else skip_header_tags(buffer, at, end)
             ctx.version = version
             if end - start > bound.large:
                 ctx.correlation_id = correlation_id
-                return self._serve_large(bound, ctx, buffer, at, end)
+                return self._respond_to_large(bound, ctx, buffer, at, end)
             if key == METADATA and not self._around and ctx.cost is None:
-                reached = connection.listener, connection.local_host, connection.local_port
-                asked = (
-                    self._broker.metadata.answers,
-                    (bytes(buffer[at:end]), version, reached, ctx.controller_id),
-                )
-                known = asked[0].get(asked[1])
-                if known is not None:
-                    return framed(bound, correlation_id, known)
-                made = asked[0].being_made.get(asked[1])
-                if made is not None:
+                cache, controller_id = self._broker.metadata.answers, ctx.controller_id
+                address = connection.listener, connection.local_host, connection.local_port
+                cache_key = bytes(buffer[at:end]), version, address, controller_id
+                cached = cache.get(cache_key)
+                if cached is not None:
+                    return framed(bound, correlation_id, cached)
+                miss = MetadataCacheMiss(cache, cache_key, end - at, controller_id)
+                in_progress = cache.being_made.get(cache_key)
+                if in_progress is not None:
                     ctx.correlation_id = correlation_id
-                    return self._answer_as_another(made, asked, bound, ctx, buffer, at, end)
+                    return self._respond_when_cached(in_progress, miss, bound, ctx, buffer, at, end)
             request, _ = bound.parse(buffer, at, end)
-            if key == PRODUCE and ctx.unlike < MOST_UNLIKE and not self._around:
-                ctx.unlike += 1
-                ctx.last_produce = repeatable(bound, ctx.client_id, buffer, start, at, end)
-        except MALFORMED as error:
+            if key == PRODUCE and ctx.produce_misses < MAX_MISSES and not self._around:
+                ctx.produce_misses += 1
+                ctx.last_produce = make_template(bound, ctx.client_id, buffer, start, at, end)
+        except PARSE_ERRORS as error:
             raise ProtocolError(f"{bound.api.name if bound else 'ApiVersions'} v{version}: {error}") from None
-        return self._answer(bound, ctx, correlation_id, request, asked)
+        return self._respond(bound, ctx, correlation_id, request, miss, None)
 
-    def _answer(
+    def _respond(
         self,
         bound: Bound,
         ctx: ClientContext,
         correlation_id: int,
         request: Any,
-        asked: RepeatedQuestion | None = None,
-        last: RepeatedProduce | None = None,
+        miss: MetadataCacheMiss | None,
+        template: RepeatedProduce | None,
     ) -> Any:
-        """As `answer_to`. asked: where the answer may be kept. last: says the same as `request`."""
+        """Call the handler for a parsed request, and return what `answer_to` returns.
+
+        Args:
+            miss: Where to cache the response, for a Metadata request.
+            template: The template that the request matched, for a Produce request.
+        """
         ctx.correlation_id = correlation_id
         try:
-            if last is not None and (ctx.cost is None or not ctx.cost.settle(PRODUCE, request)):
-                appended = last.append(ctx, request)
-                if appended is not None:
-                    return last.answer(correlation_id, appended)
+            if template is not None and (ctx.cost is None or not ctx.cost.settle(PRODUCE, request)):
+                answer = template.try_append(ctx)
+                if answer is not None:
+                    return answer
             response = bound.handle(ctx, request)
             if ctx.cost is not None and (response is None or response.__class__ is bound.cls):
-                pause_ms = ctx.cost.settle(bound.api.key, request)
-                if pause_ms:
-                    response, last = told_to_wait(response, pause_ms), None
+                throttle_ms = ctx.cost.settle(bound.api.key, request)
+                if throttle_ms:
+                    response, template = with_throttle_time(response, throttle_ms), None
             if response.__class__ is bound.cls:
-                if last is not None and (known := last.answer_as(correlation_id, response)) is not None:
-                    return known
+                if template is not None and (answer := template.try_encode(correlation_id, response)):
+                    return answer
                 body = bound.build(response)
-                if asked is not None and is_lasting(response, asked):
-                    keep(asked, body)
+                if miss is not None and miss.is_cacheable(response):
+                    miss.store(body)
                 answer = framed(bound, correlation_id, body)
-                if last is not None:
-                    last.learn(response, answer)
+                if template is not None:
+                    template.learn_response(response, answer)
                 return answer
         except ProtocolError:
             raise
         except Exception as error:
-            return self._refusal(bound, ctx, request, error)
+            return self._error_frame(bound, ctx, request, error)
         if response is None:
             return None
-        ctx.last_produce = None
-        if asked is not None:
-            asked[0].being_made[asked[1]] = trio.Event()
-        return self._wait(bound, ctx, request, response, asked)
+        ctx.last_produce = None  # the waiting handler keeps the request object
+        if miss is not None:
+            miss.cache.being_made[miss.key] = trio.Event()
+        return self._await_response(bound, ctx, request, response, miss)
 
-    async def _answer_as_another(
+    async def _respond_when_cached(
         self,
-        made: trio.Event,
-        asked: RepeatedQuestion,
+        in_progress: trio.Event,
+        miss: MetadataCacheMiss,
         bound: Bound,
         ctx: ClientContext,
         buffer: Buffer,
         at: int,
         end: int,
     ) -> Any:
-        """Many ask the same at once, and for one of them the answer is being made."""
-        await made.wait()
-        known = asked[0].get(asked[1])
-        if known is None:
-            return await self._serve_large(bound, ctx, buffer, at, end)
-        return framed(bound, ctx.correlation_id, known)
+        """Wait for another connection's identical Metadata request, and reuse its response if that was cached."""
+        await in_progress.wait()
+        cached = miss.cache.get(miss.key)
+        if cached is None:
+            return await self._respond_to_large(bound, ctx, buffer, at, end)
+        return framed(bound, ctx.correlation_id, cached)
 
     def closed(self, connection: Connection, reason: str | None) -> None:
-        """A line for a peer that broke the protocol; a normal end only at debug level."""
+        """Log a warning if the peer violated the protocol, and a debug line for a normal disconnect."""
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:
             self.complain(connection, f"closed the connection of {connection.peer}", reason)
 
     def complain(self, connection: Connection, what: str, reason: str) -> None:
-        """In one line, and ever more rarely if the same host gives reason for it again."""
-        times = self._faults.count((connection.peer_host, connection.listener, reason))
-        if times and self._told.count(connection.peer_host):
-            again = f" (for the {times}th time)" if times > TOLD_EACH else ""
+        """Log a warning about a client, less and less often if its host keeps causing it."""
+        times = self._warnings_by_reason.count((connection.peer_host, connection.listener, reason))
+        if times and self._warnings_by_host.count(connection.peer_host):
+            again = f" (for the {times}th time)" if times > WARNINGS_PER_REASON else ""
             logger.warning("%s: %s%s", what, reason, again)
 
-    async def _serve_large(self, bound: Bound, ctx: ClientContext, buffer: Buffer, at: int, end: int) -> Any:
-        """Raises: ProtocolError, and nothing else."""
+    async def _respond_to_large(
+        self, bound: Bound, ctx: ClientContext, buffer: Buffer, at: int, end: int
+    ) -> Any:
+        """Process a request whose parsing, encoding and freeing need worker threads. Raises only ProtocolError."""
         name = f"{bound.api.name} v{ctx.version}"
-        size = end - at
-        if size > LARGEST and bound.api.key == PRODUCE:
+        size, limit = end - at, MAX_BYTES_WITHOUT_RECORDS
+        if size > limit and bound.api.key == PRODUCE:
             from pykbroker.api.produce_sizes import bytes_beside_records
 
-            size = await self._threads.run(bytes_beside_records, buffer, at, end, ctx.version, LARGEST)
-        if size > LARGEST:
-            raise ProtocolError(f"{name} of {end - at} bytes: without records {LARGEST} are the most")
+            size = await self._threads.run(bytes_beside_records, buffer, at, end, ctx.version, limit)
+        if size > limit:
+            raise ProtocolError(
+                f"{name} of {end - at} bytes: a request may have {limit} bytes, not counting records"
+            )
         try:
             request, _ = await self._threads.run(bound.parse, buffer, at, end)
-        except MALFORMED as error:
+        except PARSE_ERRORS as error:
             raise ProtocolError(f"{name}: {error}") from None
         except MemoryError:
-            raise ProtocolError(f"{name} of {end - at} bytes: there is no memory for it") from None
+            raise ProtocolError(f"{name} of {end - at} bytes: out of memory while parsing it") from None
         ctx.is_long = True
         try:
-            return await self._wait(bound, ctx, request, handled(bound, ctx, request))
+            return await self._await_response(bound, ctx, request, call_handler(bound, ctx, request))
         finally:
-            if size > LONG_TO_FREE:
-                freed = [request]
+            if size > SLOW_TO_FREE_BYTES:
+                only_reference = [request]
                 del request
-                await self._threads.free(freed)
+                await self._threads.free(only_reference)
 
-    async def _wait(
+    async def _await_response(
         self,
         bound: Bound,
         ctx: ClientContext,
         request: Any,
-        waiting: Awaitable[Any],
-        asked: RepeatedQuestion | None = None,
+        pending: Awaitable[Any],
+        miss: MetadataCacheMiss | None = None,
     ) -> Any:
-        """Raises: ProtocolError, and nothing else: it runs in a task of the listener's."""
+        """Wait for a handler and encode its response. Raises only ProtocolError, since it runs in the listener's nursery."""
         try:
-            response = await waiting
-            if ctx.cost is not None and (pause_ms := ctx.cost.settle(bound.api.key, request)):
-                response = told_to_wait(response, pause_ms)
+            response = await pending
+            if ctx.cost is not None and (throttle_ms := ctx.cost.settle(bound.api.key, request)):
+                response = with_throttle_time(response, throttle_ms)
             if response is None:
                 return None
-            lasts = asked is not None and is_lasting(response, asked)
+            is_cacheable = miss is not None and miss.is_cacheable(response)
             if ctx.is_long:
-                whole = [response]
+                only_reference = [response]
                 del response
-                body = await self._threads.run(long_body, bound, whole)
+                body = await self._threads.run(encode_and_free, bound, only_reference)
             else:
                 body = bound.build(response)
-            if asked is not None and lasts:
-                keep(asked, body)
+            if miss is not None and is_cacheable:
+                miss.store(body)
             return framed(bound, ctx.correlation_id, body)
         except ProtocolError:
             raise
         except Exception as error:
-            return await ctx.compute(self._refusal, bound, ctx, request, error)
+            return await ctx.compute(self._error_frame, bound, ctx, request, error)
         finally:
             ctx.is_long = False
-            if asked is not None:
-                asked[0].being_made.pop(asked[1]).set()
+            if miss is not None:
+                miss.cache.being_made.pop(miss.key).set()
 
     def _bind(self, key: int, version: int) -> Bound | None:
+        """Bind an API version at its first request. Return None for an unsupported version of ApiVersions."""
         api = BY_KEY.get(key)
         if api is None:
             raise ProtocolError(f"it sent a request with the unknown API key {key} (version {version})")
         if not api.lowest <= version <= api.highest:
             if key == API_VERSIONS:
                 return None
-            raise ProtocolError(f"it sent {api.name} v{version}; served are {api.lowest} to {api.highest}")
+            raise ProtocolError(
+                f"it sent {api.name} v{version}; the supported versions are {api.lowest} to {api.highest}"
+            )
         bound = Bound(api, version)
-        if api.name in OF_CONTROLLER:
-            bound.handle = partial(by_controller, bound, bound.handle)
+        if api.name in CONTROLLER_APIS:
+            bound.handle = partial(handle_on_controller, bound, bound.handle)
         for around in self._around:
             bound.handle = around(bound)
         self._bound[key, version] = bound
         return bound
 
-    def _refusal(self, bound: Bound, ctx: Context, request: Any, error: Exception) -> Answer:
-        """The answer to a request that failed as a whole. Raises: ProtocolError if there can be none."""
+    def _error_frame(self, bound: Bound, ctx: Context, request: Any, error: Exception) -> Answer:
+        """Encode the response to a request that failed as a whole. Raises ProtocolError if that is impossible."""
         try:
-            body = bound.build(self._refused(bound, ctx, request, error))
+            body = bound.build(error_response(bound, ctx, request, error))
             return framed(bound, ctx.correlation_id, body)
         except ProtocolError:
             raise
         except Exception as second:
             raise ProtocolError(f"{bound.api.name} v{ctx.version} cannot be answered: {second!r}") from second
 
-    def _refused(self, bound: Bound, ctx: Context, request: Any, error: Exception) -> Any:
-        if isinstance(error, OSError):
-            logger.error("%s v%d failed: %s", bound.api.name, ctx.version, error)
-            refusal = ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
-        elif isinstance(error, ApiError):
-            refusal = error
-        else:
-            logger.error(
-                "%s v%d from %s failed", bound.api.name, ctx.version, ctx.connection.peer, exc_info=error
-            )
-            refusal = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "a bug in the broker; its log says more")
-        return refused(bound, ctx, request, told_error(bound.api.name, ctx.version, refusal))
+
+def error_response(bound: Bound, ctx: Context, request: Any, error: Exception) -> Any:
+    """Return the response that reports `error`, and log the error unless it is an ApiError."""
+    if isinstance(error, OSError):
+        logger.error("%s v%d failed: %s", bound.api.name, ctx.version, error)
+        reported = ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
+    elif isinstance(error, ApiError):
+        reported = error
+    else:
+        logger.error(
+            "%s v%d from %s failed", bound.api.name, ctx.version, ctx.connection.peer, exc_info=error
+        )
+        reported = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "a bug in the broker; see the broker's log")
+    return refused(bound, ctx, request, told_error(bound.api.name, ctx.version, reported))
 
 
-def told_to_wait(response: Any, pause_ms: int) -> Any:
-    from pykbroker.api.request_costs import told  # it is there: there are quotas
+def with_throttle_time(response: Any, throttle_ms: int) -> Any:
+    """Return a copy of the response with `throttle_time_ms` set, or the response itself if it has no such field."""
+    if hasattr(response, "throttle_time_ms"):
+        response = copy(response)  # a handler may return a shared object
+        response.throttle_time_ms = throttle_ms
+    return response
 
-    return told(response, pause_ms)
 
-
-async def handled(bound: Bound, ctx: Context, request: Any) -> Any:
-    """The response, whether it is there at once or not."""
+async def call_handler(bound: Bound, ctx: Context, request: Any) -> Any:
+    """Return the handler's response, waiting for it if necessary."""
     response = bound.handle(ctx, request)
     return response if response is None or response.__class__ is bound.cls else await response
 
 
-def by_controller(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
-    """What the handler says, or another broker, if that is the controller."""
-    if not ctx.broker.znodes.is_shared:  # this one always is
+def handle_on_controller(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
+    """Call the handler if this broker is the controller, and forward the request to the controller otherwise."""
+    if not ctx.broker.znodes.is_shared:  # a standalone broker is always the controller
         return handle(ctx, request)
-    from pykbroker.api.to_controller import ask_controller  # nothing that a broker alone should pay for
+    from pykbroker.api.to_controller import ask_controller  # a standalone broker need not import it
 
     return ask_controller(bound, handle, ctx, request)
 
 
-def is_lasting(response: MetadataResponse, asked: RepeatedQuestion) -> bool:
-    """Whether it is right for all who ask the same of this image: not where a topic is missing, which may be created or told
-    to the controller, and not where that was lost or found while the answer was made."""
-    return (
-        bool(response.topics)
-        and response.controller_id == asked[1][3]
-        and not any(topic.error_code for topic in response.topics)
-    )
-
-
-def keep(asked: RepeatedQuestion, body: list[Buffer]) -> None:
-    """For whoever asks the same."""
-    answers, question = asked
-    answers.keep(question, body, len(question[0]) + sum(map(len, body)))
-
-
-def long_body(bound: Bound, response: list[Any]) -> list[Buffer]:
-    """Builds it, and frees the response, the only element."""
+def encode_and_free(bound: Bound, only_reference: list[Any]) -> list[Buffer]:
+    """Encode a large response, the list's only element, and free it piece by piece."""
     try:
-        return bound.build(response[0])
+        return bound.build(only_reference[0])
     finally:
-        free(response)
+        free(only_reference)
 
 
-def skip_tags(buffer: Buffer, at: int, end: int) -> int:
-    """The position behind the tagged fields of a request header; none is known so far, and they may take few bytes."""
+def skip_header_tags(buffer: Buffer, at: int, end: int) -> int:
+    """Return the position after a request header's tagged fields. None is defined so far, so their size is limited."""
     from wire.headers import skip_tagged_fields
 
     return skip_tagged_fields(buffer, at, min(end, at + LARGE))

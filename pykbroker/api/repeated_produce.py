@@ -1,12 +1,12 @@
-"""A Produce request that says what the last one of its connection said, but for the partition and the records.
+"""The fast path for a Produce request that differs from the connection's previous one only in partition and records.
 
-So do those of most producers: one partition, and the same client id, acks, timeout and topic each time. They are read once.
-Of the next request only the partition's number and the place of its records are, if all before them is the same, byte for
-byte. The answers are as alike: where records were appended, they differ in a few numbers, and the rest is written once. Most
-batches are appended without a look at what only others need (`produce.append_at_once`).
+Most producers send such requests: one partition, and the same client ID, acks, timeout and topic each time. The first
+request is parsed in full and becomes a template. If the bytes before the partition index of a later request are identical,
+only the index and the position of the records are read. Successful responses differ in a few numbers too, so the rest of
+them is encoded once. A small, plain batch is then appended here, and any other request goes to handlers/produce.py.
 
-The same request object is handed out each time. So this is for handlers that keep nothing of it: where gates or tests see
-requests, and when one has to be waited for, the next is read anew (`Dispatcher.answer_to`).
+Every match reuses the same request object, so nothing may keep a reference to it. The dispatcher therefore does not use this
+path while handler wrappers (ACL checks, fault injection) see requests, and drops the template when a request has to wait.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from struct import Struct
 from struct import error as StructError
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.errors import ApiError
+from pykbroker.log.validate import CLIENT, SMALL_BATCH_BYTES, SPECIAL_ATTRIBUTES, header_of
 from pykbroker.machine.transport import Buffer
 from wire.errors import WireError
 from wire.runtime import uvarint, varint
@@ -24,159 +26,198 @@ from wire.runtime import uvarint, varint
 if TYPE_CHECKING:
     from pykbroker.api.bound_apis import Bound
     from pykbroker.api.context import Context
-    from pykbroker.log.log import Appended
     from pykbroker.server.net.connection import Answer
     from wire.messages.produce import ProduceRequest, ProduceResponse
 
-HEAD_SIZE = 8  # key and version, or an answer's length; correlation id
-# Of the partition's number; of the length of its records, where that is no varint.
-INDEX_SIZE = LENGTH_SIZE = 4
-APPENDED = Struct(">ixxqqq")
-"""In an answer: partition, error code 0, base offset, log append time, log start offset."""
+INT32_SIZE = 4
+HEAD_SIZE = 8  # of a request: API key, version and correlation ID; of a response: length and correlation ID
+PARTITION_RESULT = Struct(">ixxqqq")  # index, error code 0, base offset, log append time, log start offset
+NO_TAGGED_FIELDS = bytes(3)  # after the records: of the partition, the topic and the request
 
-FIRST_WITH_START = 5  # the first version that tells the log start offset
-NO_TAGS = bytes(3)  # behind the records: of the partition, the topic and the request
-MOST_UNLIKE = 20
-"""Requests in a row that were kept for nothing. A connection's are not kept any more after them."""
+FIRST_VERSION_WITH_LOG_START = 5
+FIRST_VERSION_WITH_TOPIC_IDS = 13
 
-MOST_SAID = 1024
-"""Bytes that are kept of a connection: names can be long, and connections many."""
+MAX_MISSES = 20
+"""After this many consecutive requests that did not match their predecessor, a connection gets no more templates."""
 
-
-@cache
-def layout(size: int) -> Struct:
-    """Of all before the records: key and version, correlation id, `size` bytes, the partition's number, the length."""
-    return Struct(f">ii{size}sii")
+MAX_TEMPLATE_BYTES = 1024
+"""Bounds the memory per connection, because names can be long and connections many."""
 
 
 @cache
-def answer_layout(before: int, behind: int) -> Struct:
-    """Of a frame: length, correlation id, and `before` and `behind` bytes around what APPENDED has."""
-    return Struct(f">ii{before}s{APPENDED.format[1:]}{behind}s")
+def request_layout(constant_size: int) -> Struct:
+    """Return the layout up to the records: key and version, correlation ID, constant bytes, partition index, length."""
+    return Struct(f">ii{constant_size}sii")
+
+
+@cache
+def response_layout(prefix_size: int, suffix_size: int) -> Struct:
+    """Return the layout of a response: length, correlation ID, and constant bytes around PARTITION_RESULT."""
+    return Struct(f">ii{prefix_size}s{PARTITION_RESULT.format[1:]}{suffix_size}s")
 
 
 class RepeatedProduce:
-    """The last request of a connection. row: its partition. append: as `produce.append_at_once`."""
+    """A template made from a connection's previous Produce request. `partition_data` is the request's only partition."""
 
     __slots__ = (
-        "_answer_size",
-        "_before",
-        "_behind",
+        "_can_append",
+        "_constant",
         "_is_flexible",
-        "_kind",
-        "_pack",
+        "_key_and_version",
+        "_pack_response",
         "_records_at",
-        "_said",
-        "_unpack",
-        "append",
+        "_response_prefix",
+        "_response_size",
+        "_response_suffix",
+        "_unpack_request",
         "bound",
         "client_id",
+        "partition_data",
         "request",
-        "row",
     )
 
     def __init__(
-        self, bound: Bound, client_id: str | None, request: ProduceRequest, kind: int, said: bytes
+        self,
+        bound: Bound,
+        client_id: str | None,
+        request: ProduceRequest,
+        key_and_version: int,
+        constant: bytes,
     ) -> None:
-        """said: what stands between the correlation id and the partition's number."""
+        """`constant` is the bytes between the correlation ID and the partition index."""
         self.bound = bound
         self.client_id = client_id
         self.request = request
-        self.row: Any = request.topic_data[0].partition_data[0]
+        self.partition_data: Any = request.topic_data[0].partition_data[0]
         self._is_flexible = bound.flexible_header
-        self._kind = kind
-        self._said = said
-        before = layout(len(said))
-        self._unpack, self._records_at = before.unpack_from, before.size
-        self.append: Callable[[Context, ProduceRequest], Appended | None] = not_yet
-        self._pack: Callable[..., bytes] | None = None  # of an answer, once `learn` has seen one
-        self._answer_size = 0
-        self._before = self._behind = b""
+        self._key_and_version = key_and_version
+        self._constant = constant
+        layout = request_layout(len(constant))
+        self._unpack_request, self._records_at = layout.unpack_from, layout.size
+        # `learn_response` sets the rest.
+        self._can_append = False
+        self._pack_response: Callable[..., bytes] | None = None
+        self._response_size = 0
+        self._response_prefix = self._response_suffix = b""
 
-    def read(self, buffer: Buffer, start: int, end: int) -> int | None:
-        """The correlation id of a frame that says the same. `request` has its partition and records then."""
+    def match(self, buffer: Buffer, start: int, end: int) -> int | None:
+        """If the frame matches the template, put its partition and records into `request` and return its correlation ID."""
         correlation_id: int
         try:
-            kind, correlation_id, said, index, size = self._unpack(buffer, start)
-        except StructError:  # it is shorter
+            key_and_version, correlation_id, constant, index, size = self._unpack_request(buffer, start)
+        except StructError:  # the frame is shorter than the template
             return None
-        if said != self._said or kind != self._kind:
+        if constant != self._constant or key_and_version != self._key_and_version:
             return None
-        at, behind = start + self._records_at, end
-        if self._is_flexible:
+        records_start, records_end = start + self._records_at, end
+        if self._is_flexible:  # the length is a varint instead of an int32
             try:
-                size, at = varint(buffer, at - LENGTH_SIZE)
+                size, records_start = varint(buffer, records_start - INT32_SIZE)
             except WireError:
                 return None
             size -= 1
-            behind -= len(NO_TAGS)
-            if buffer[behind:end] != NO_TAGS:
+            records_end -= len(NO_TAGGED_FIELDS)
+            if buffer[records_end:end] != NO_TAGGED_FIELDS:
                 return None
-        if size < 0 or at + size != behind:
+        if size < 0 or records_start + size != records_end:
             return None
-        row = self.row
-        row.index = index
-        row.records = memoryview(buffer)[at:behind]
+        data = self.partition_data
+        data.index = index
+        data.records = memoryview(buffer)[records_start:records_end]
         return correlation_id
 
-    def answer(self, correlation_id: int, appended: tuple[int, int, int, int, bool]) -> Answer:
-        """The frame that says so, once `learn` has seen one. appended: as `Appended`."""
-        base_offset, _, time_ms, start, _ = appended
-        numbers = self.row.index, base_offset, time_ms, start
-        return [self._pack(self._answer_size, correlation_id, self._before, *numbers, self._behind)]  # type: ignore[misc]
+    def try_append(self, ctx: Context) -> Answer | None:
+        """Append a small, plain batch to a partition without followers, and return the response frame.
 
-    def answer_as(self, correlation_id: int, response: ProduceResponse) -> Answer | None:
-        """The frame for it; None where it does not only say that records were appended, or `learn` has not seen one yet."""
-        row = response.responses[0].partition_responses[0]
-        if self._pack is None or row.error_code:
+        Return None, with nothing appended, if the request is of another kind or fails. The handler then processes it and
+        reports any error.
+        """
+        if not self._can_append:
             return None
-        appended = row.base_offset, row.base_offset, row.log_append_time_ms, row.log_start_offset, False
-        return self.answer(correlation_id, appended)
+        request, data = self.request, self.partition_data
+        records = data.records
+        header = header_of(records)
+        if header is None or header.attributes & SPECIAL_ATTRIBUTES or len(records) > SMALL_BATCH_BYTES:
+            return None
+        (topic,) = request.topic_data
+        replicas = ctx.broker.replicas
+        try:
+            if ctx.version < FIRST_VERSION_WITH_TOPIC_IDS:
+                partition = replicas.partition(topic.name, data.index)
+            else:
+                partition = replicas.partition_by_id(topic.topic_id, data.index)
+            if partition.followers is not None or partition.flush_messages or partition.is_internal:
+                return None
+            appended = partition.append_as_leader(records, CLIENT, request.acks, None, header)
+        except (ApiError, OSError):
+            return None
+        base_offset, _, append_time_ms, log_start_offset, _ = appended
+        return self._encode(ctx.correlation_id, base_offset, append_time_ms, log_start_offset)
 
-    def learn(self, response: ProduceResponse, answer: Answer) -> None:
-        """How answers are written: `answer` is the frame for `response`."""
+    def try_encode(self, correlation_id: int, response: ProduceResponse) -> Answer | None:
+        """Return the frame for a successful response, or None for an error or if the layout is not known yet."""
         row = response.responses[0].partition_responses[0]
-        if row.error_code or self.bound.version < FIRST_WITH_START:
+        if row.error_code:
+            return None
+        return self._encode(correlation_id, row.base_offset, row.log_append_time_ms, row.log_start_offset)
+
+    def _encode(
+        self, correlation_id: int, base_offset: int, append_time_ms: int, log_start_offset: int
+    ) -> Answer | None:
+        if self._pack_response is None:
+            return None
+        frame = self._pack_response(
+            self._response_size,
+            correlation_id,
+            self._response_prefix,
+            self.partition_data.index,
+            base_offset,
+            append_time_ms,
+            log_start_offset,
+            self._response_suffix,
+        )
+        return [frame]
+
+    def learn_response(self, response: ProduceResponse, encoded: Answer) -> None:
+        """Derive the layout of successful responses from `encoded`, the frame that was built for `response`."""
+        row = response.responses[0].partition_responses[0]
+        if row.error_code or self.bound.version < FIRST_VERSION_WITH_LOG_START:
             return
-        frame = b"".join(answer)  # type: ignore[arg-type]  # nothing in it is stored
-        appended = APPENDED.pack(row.index, row.base_offset, row.log_append_time_ms, row.log_start_offset)
-        at = frame.rindex(appended)  # the last: only a few zeros and ones follow
-        self._before, self._behind = frame[HEAD_SIZE:at], frame[at + APPENDED.size :]
-        self._answer_size = len(frame) - LENGTH_SIZE
-        self._pack = answer_layout(len(self._before), len(self._behind)).pack
-        if self.request.transactional_id is None and self.request.acks in (1, -1):
-            from pykbroker.api.handlers.produce import append_at_once  # it imports the dispatcher
-
-            self.append = append_at_once
-
-
-def not_yet(_ctx: Context, _request: ProduceRequest) -> None:
-    """How an answer is written is not known."""
+        frame = b"".join(encoded)  # type: ignore[arg-type]  # a Produce response has no file slices
+        result = PARTITION_RESULT.pack(
+            row.index, row.base_offset, row.log_append_time_ms, row.log_start_offset
+        )
+        at = frame.rindex(result)  # the last occurrence, because only a few zeros and ones follow it
+        self._response_prefix, self._response_suffix = (
+            frame[HEAD_SIZE:at],
+            frame[at + PARTITION_RESULT.size :],
+        )
+        self._response_size = len(frame) - INT32_SIZE
+        self._pack_response = response_layout(len(self._response_prefix), len(self._response_suffix)).pack
+        self._can_append = self.request.transactional_id is None and self.request.acks in (1, -1)
 
 
-def repeatable(
-    bound: Bound, client_id: str | None, buffer: Buffer, start: int, at: int, end: int
+def make_template(
+    bound: Bound, client_id: str | None, buffer: Buffer, start: int, body_start: int, end: int
 ) -> RepeatedProduce | None:
-    """For the request in buffer[start:end], whose body begins at `at` and was read without an error.
+    """Make a template from the valid Produce request in `buffer[start:end]`.
 
-    None: others will hardly say the same, or it is written in an unusual way.
+    Return None if later requests are unlikely to match it, or if it is encoded in an unusual way.
     """
-    request, _ = bound.parse(buffer, at, end)
+    request, _ = bound.parse(buffer, body_start, end)
     if len(request.topic_data) != 1 or len(request.topic_data[0].partition_data) != 1:
         return None
-    row = request.topic_data[0].partition_data[0]
-    if row.records is None:
+    data = request.topic_data[0].partition_data[0]
+    if data.records is None:
         return None
-    index, size = row.index, len(row.records)
-    behind = len(uvarint(size + 1)) + size + len(NO_TAGS) if bound.flexible_header else LENGTH_SIZE + size
-    said = bytes(buffer[start + HEAD_SIZE : end - behind - INDEX_SIZE])
-    if len(said) > MOST_SAID:
+    index, size = data.index, len(data.records)
+    framing = len(uvarint(size + 1)) + len(NO_TAGGED_FIELDS) if bound.flexible_header else INT32_SIZE
+    constant = bytes(buffer[start + HEAD_SIZE : end - size - framing - INT32_SIZE])
+    if len(constant) > MAX_TEMPLATE_BYTES:
         return None
-    kind, *_ = layout(0).unpack_from(buffer, start)
-    made = RepeatedProduce(bound, client_id, request, kind, said)
-    is_like_itself = made.read(buffer, start, end) is not None and (row.index, len(row.records)) == (
-        index,
-        size,
-    )
-    row.records = None  # or the buffer could not be used again
-    return made if is_like_itself else None
+    key_and_version, *_ = request_layout(0).unpack_from(buffer, start)
+    template = RepeatedProduce(bound, client_id, request, key_and_version, constant)
+    matches_itself = template.match(buffer, start, end) is not None
+    matches_itself = matches_itself and data.index == index and len(data.records) == size
+    data.records = None  # a view would keep the receive buffer from being reused
+    return template if matches_itself else None

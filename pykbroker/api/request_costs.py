@@ -1,18 +1,19 @@
-"""What requests cost their clients, and who has to wait for it: quotas, as requests meet them.
+"""Charge requests against client quotas, and throttle the clients that exceed them (KIP-13, KIP-124, KIP-599).
 
-    a request's bytes      Produce, before it is answered
-    records                Fetch, before they are sent: over the quota its answer is empty, as Kafka's, and nothing is lost
-    the broker's time      every request of clients: the loop's, from reading the request to writing its answer, also when it
-                           waits in between, and that of threads that work for it. What the system needs to receive and to
-                           send is not counted, nor what a request has done together with those of others
-    changes of topics      as they are done (`mutations`)
+    produce bytes          The size of a Produce request is charged before the response is sent.
+    fetch bytes            Records are charged before they are sent. Over the quota the response is empty, as in Kafka, and
+                           nothing is lost.
+    request time           Every client request is charged the event loop's time from parsing it to encoding its response,
+                           across any waits, and the time of worker threads that work for it. The kernel's time to receive
+                           and send is not charged, nor is work that is shared with other requests.
+    controller mutations   Partitions are charged as they are created or deleted (`Cost.mutate`).
 
-While there are quotas, `Meter.measured` stands in for the dispatcher's `answer_to`, and gives each request a `Cost`, which
-handlers find as `ctx.cost`. The dispatcher settles it when there is an answer, which tells how long the client has to
-wait. What comes later, writing the answer and requests that failed, counts for the next one.
+While quotas exist, `Meter.measured` wraps the dispatcher's `answer_to` and gives each request a `Cost`, which handlers find
+as `ctx.cost`. The dispatcher settles the cost when the response is ready, and the response reports the throttle time. Time
+that is spent after that, such as on encoding, is charged to the connection's next request.
 
-A client that is over its quota gets its answer at once, and then nothing is read from its connection for so long: Kafka
-mutes the channel in the same way (KIP-219).
+A throttled client gets its response at once, and its connection is then muted for the throttle time, as in Kafka (KIP-219).
+Kafka's counterparts are ClientQuotaManager and RequestHandlerHelper.
 """
 
 from __future__ import annotations
@@ -24,7 +25,6 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from pykbroker.api.long_requests import WORKED
-from pykbroker.api.named_resources import changed
 from pykbroker.api.operations import AclOperation
 from pykbroker.api.served_versions import APIS
 from pykbroker.errors import ApiError
@@ -41,50 +41,53 @@ if TYPE_CHECKING:
     from wire.messages.share_fetch import ShareFetchRequest
 
 PRODUCE, FETCH = 0, 1
-OF_BROKERS = frozenset(
+INTER_BROKER_APIS = frozenset(
     api.key
     for api in APIS
     if any(need.operation is AclOperation.CLUSTER_ACTION and need.when is None for need in api.needs)
 )
-NS_OF_A_PERCENT = 10_000_000  # of one second
-TOLD = "throttle_time_ms"
+NS_PER_PERCENT = 10_000_000  # request quotas are in percent of one second
 
 
 class Cost:
-    """Of the request that a connection has now; its next one begins anew. is_free: it comes from a broker."""
+    """The quota usage of a connection's current request. `begin` resets it for the next one.
+
+    Attributes:
+        is_exempt: The request comes from a broker, so no quota applies.
+        throttle_ms: How long the client is throttled; None until that is decided.
+    """
 
     __slots__ = (
         "_account",
         "_began_ns",
-        "_bytes",
         "_client_id",
         "_ctx",
         "_meter",
         "_overdrawn",
+        "_request_bytes",
         "_worked_ns",
-        "is_free",
-        "pause_ms",
+        "is_exempt",
+        "throttle_ms",
     )
 
     def __init__(self, meter: Meter, ctx: Context) -> None:
         self._meter = meter
         self._ctx = ctx
-        self._worked_ns = 0  # what the last request has left is charged with the next one
-        self._account: Account | None = None  # of the client id that came with the last request:
+        self._worked_ns = 0  # time not charged yet, which carries over to the next request
+        self._account: Account | None = None  # for the client ID in `_client_id`
         self._client_id = ctx.client_id
         self.begin(0)
 
-    def begin(self, count: int) -> None:
-        """count: bytes of the request."""
-        self._bytes = count
-        self._overdrawn: Allowance | None = None  # maybe, by changes of topics
-        self.is_free = False
-        self.pause_ms: int | None = None  # once it is decided
+    def begin(self, request_bytes: int) -> None:
+        self._request_bytes = request_bytes
+        self._overdrawn: Allowance | None = None  # the mutation quota, if this request may have exceeded it
+        self.is_exempt = False
+        self.throttle_ms: int | None = None
         self._began_ns = self._meter.work_ns()
 
     @property
     def account(self) -> Account:
-        """Not before the request's header is read."""
+        """The client's quotas and usage. Valid only after the request header has been parsed."""
         account, client_id, quotas = self._account, self._ctx.client_id, self._meter.quotas
         if account is None or account.version != quotas.version or client_id != self._client_id:
             user = self._ctx.connection.principal.name
@@ -92,69 +95,73 @@ class Cost:
             self._client_id = client_id
         return account
 
-    # -- the broker's time
+    # -- request time
 
     def resume(self) -> None:
-        """The loop works for the request again."""
+        """Start timing, because the event loop works on the request again."""
         self._began_ns = self._meter.work_ns()
 
-    def rest(self) -> None:
-        """The request waits, or is over."""
+    def suspend(self) -> None:
+        """Stop timing, because the request waits or is finished."""
         self._worked_ns += self._meter.work_ns() - self._began_ns
 
-    def worked(self, ns: int) -> None:
-        """In a thread."""
+    def add_thread_time(self, ns: int) -> None:
         self._worked_ns += ns
 
     def charge_time(self) -> int:
-        """What has not been charged yet. How long the client has to wait then."""
-        bound = None if self.is_free else self.account.request
+        """Charge the time that was not charged yet, and return the throttle time in ms."""
+        quota = None if self.is_exempt else self.account.request
         now_ns = self._meter.work_ns()
         worked_ns = self._worked_ns + now_ns - self._began_ns
         self._worked_ns, self._began_ns = 0, now_ns
-        if bound is None:
+        if quota is None:
             return 0
-        wait_ms = bound.use(worked_ns / NS_OF_A_PERCENT, self._meter.now_ms())
-        longest_ms = self._meter.quotas.windows.length_ms  # one slow request is no reason to stop for minutes
-        return min(wait_ms, longest_ms)
+        wait_ms = quota.use(worked_ns / NS_PER_PERCENT, self._meter.now_ms())
+        max_ms = self._meter.quotas.windows.length_ms  # one slow request must not throttle for minutes
+        return min(wait_ms, max_ms)
 
-    # -- what handlers ask
+    # -- for handlers
 
     @property
     def bounds_changes(self) -> bool:
-        """Of topics."""
+        """Whether the client has a controller mutation quota."""
         return self.account.mutation is not None
 
     def begin_fetch(self, request: FetchRequest | ShareFetchRequest, follows: bool) -> None:
-        """follows: a broker replicates. A consumer gets no more at once than its quota allows in all windows together."""
-        self.is_free = follows
-        bound = None if follows else self.account.fetch
-        if bound is not None:
-            request.max_bytes = int(min(request.max_bytes, bound.most_at_once))
+        """Exempt a follower's fetch. Limit a consumer's `max_bytes` to its quota over all windows."""
+        self.is_exempt = follows
+        quota = None if follows else self.account.fetch
+        if quota is not None:
+            request.max_bytes = int(min(request.max_bytes, quota.most_at_once))
 
     def holds_back(self, count: int) -> bool:
-        """Does the client have to wait before it may fetch so many bytes? If not, they count as fetched."""
-        if self.is_free:
+        """Return whether a fetch of `count` bytes is throttled. If it is not, charge the bytes."""
+        if self.is_exempt:
             return False
         now_ms = self._meter.now_ms()
-        bound = self.account.fetch
-        self.pause_ms = max(self.charge_time(), 0 if bound is None else bound.wait_ms(count, now_ms))
-        if self.pause_ms:
+        quota = self.account.fetch
+        self.throttle_ms = max(self.charge_time(), 0 if quota is None else quota.wait_ms(count, now_ms))
+        if self.throttle_ms:
             return True
-        if bound is not None:
-            bound.record(count, now_ms)
+        if quota is not None:
+            quota.record(count, now_ms)
         return False
 
     def took(self, count: int) -> None:
-        """So many bytes were fetched, which nobody knew before."""
-        bound = self.account.fetch
-        if bound is not None:
-            bound.record(count, self._meter.now_ms())
+        """Charge fetched bytes whose number was not known in advance."""
+        quota = self.account.fetch
+        if quota is not None:
+            quota.record(count, self._meter.now_ms())
 
     def mutate(self, is_told: bool, count: int) -> None:
-        """So many partitions are about to be created or deleted. is_told: the client knows the error.
+        """Charge `count` partitions that are about to be created or deleted.
 
-        Raises: THROTTLING_QUOTA_EXCEEDED, if there were too many before.
+        Args:
+            is_told: The request's version knows THROTTLING_QUOTA_EXCEEDED. Older clients proceed and are throttled
+                afterwards.
+
+        Raises:
+            ApiError: THROTTLING_QUOTA_EXCEEDED, if earlier mutations have used up the quota.
         """
         allowance = self.account.mutation
         if allowance is None:
@@ -164,41 +171,43 @@ class Cost:
             self._overdrawn = allowance
             raise ApiError(
                 ErrorCode.THROTTLING_QUOTA_EXCEEDED,
-                "The quota for changes of topics (controller_mutation_rate) is used up; wait and ask again.",
+                "The controller mutation quota (controller_mutation_rate) is exceeded; retry after the throttle time.",
             )
         allowance.spend(count, now_ms)
         if not is_told:
             self._overdrawn = allowance
 
     def settle(self, key: int, request: Any) -> int:
-        """For how long the client has to wait behind its answer, which is to say so (`told`). key: of the API."""
-        pause_ms = self.pause_ms
-        if pause_ms is None:
-            pause_ms = 0
+        """Charge the request with API key `key`, arrange the throttling, and return its duration in ms."""
+        throttle_ms = self.throttle_ms
+        if throttle_ms is None:
+            throttle_ms = 0
             account = self.account
             if key == PRODUCE:
                 if account.produce is not None:
-                    pause_ms = account.produce.use(self._bytes, self._ctx.connection.last_active_ms)
-            elif key in OF_BROKERS:
-                self.is_free = True
+                    throttle_ms = account.produce.use(
+                        self._request_bytes, self._ctx.connection.last_active_ms
+                    )
+            elif key in INTER_BROKER_APIS:
+                self.is_exempt = True
             elif self._overdrawn is not None:
-                pause_ms = self._overdrawn.wait_ms(self._meter.now_ms())
+                throttle_ms = self._overdrawn.wait_ms(self._meter.now_ms())
             if account.request is None:
                 self._worked_ns = 0
             elif key != PRODUCE or request.acks != 0:
-                pause_ms = max(pause_ms, self.charge_time())
-            self.pause_ms = pause_ms
-        if pause_ms:
-            self.pause(pause_ms)
-        return pause_ms
+                throttle_ms = max(throttle_ms, self.charge_time())
+            self.throttle_ms = throttle_ms
+        if throttle_ms:
+            self.throttle(throttle_ms)
+        return throttle_ms
 
-    def pause(self, pause_ms: int) -> None:
-        """Behind the answer."""
-        self._ctx.connection.pause = partial(pause, pause_ms)
+    def throttle(self, throttle_ms: int) -> None:
+        """Mute the connection after the response is sent."""
+        self._ctx.connection.pause = partial(sleep_while_open, throttle_ms)
 
 
 class Meter:
-    """Of one broker, while there are quotas."""
+    """Measure the requests of one broker while it has quotas."""
 
     def __init__(self, quotas: ClientQuotas, clock: Clock) -> None:
         self.quotas = quotas
@@ -206,59 +215,54 @@ class Meter:
         self.work_ns = clock.work_ns
 
     def measured(self, dispatcher: Dispatcher) -> Serve:
-        """Serves as the dispatcher does, and notes what it costs. (`Dispatcher.surround`)"""
+        """Return the wrapper of `dispatcher.answer_to` that `Dispatcher.surround` installs."""
         answer_to = dispatcher.answer_to
 
         def serve(connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
-            ctx = connection.context or dispatcher.context_of(connection)
+            ctx = connection.context or dispatcher.create_context(connection)
             cost: Any = ctx.cost
             if cost is None:
                 cost = ctx.cost = Cost(self, ctx)
             cost.begin(end - start)
             answer = answer_to(connection, buffer, start, end)
             if answer is not None and answer.__class__ is not list:
-                cost.rest()
+                cost.suspend()
                 return self._wait(connection, cost, answer)
-            if cost.pause_ms is not None:
-                cost.rest()
-            elif pause_ms := cost.charge_time():  # it has failed, and nobody has told the client
-                cost.pause(pause_ms)
-            return answer if connection.pause is None else at_once(answer)
+            if cost.throttle_ms is not None:
+                cost.suspend()
+            elif throttle_ms := cost.charge_time():  # the request failed, so the dispatcher did not settle it
+                cost.throttle(throttle_ms)
+            return answer if connection.pause is None else as_coroutine(answer)
 
         return serve
 
     async def _wait(
         self, connection: Connection, cost: Cost, waiting: Awaitable[Answer | None]
     ) -> Answer | None:
-        WORKED.set(cost.worked)
-        answer: Answer | None = await Steps(waiting, cost)
-        if cost.pause_ms is None:
+        WORKED.set(cost.add_thread_time)
+        answer: Answer | None = await TimedAwaitable(waiting, cost)
+        if cost.throttle_ms is None:
             cost.resume()
-            if pause_ms := cost.charge_time():
-                cost.pause(pause_ms)
+            if throttle_ms := cost.charge_time():
+                cost.throttle(throttle_ms)
         return answer
 
 
-def told(response: Any, pause_ms: int) -> Any:
-    """The response, if there is one, that says for how long the client has to wait."""
-    return changed(response, TOLD, pause_ms) if hasattr(response, TOLD) else response
-
-
-async def at_once(answer: Answer | None) -> Answer | None:
-    """Only who is waited for may have a pause behind it."""
+async def as_coroutine(answer: Answer | None) -> Answer | None:
+    """Make a ready response a waiting one, because a connection pauses only after those."""
     return answer
 
 
-async def pause(pause_ms: int, connection: Connection) -> None:
-    """Returns after so long, or when the connection is closed."""
+async def sleep_while_open(throttle_ms: int, connection: Connection) -> None:
+    """Sleep for the throttle time, or until the connection is closed."""
     closed = trio.Event()
     connection.when_ended(lambda: closed.set() if connection.closed else None)
-    with trio.move_on_after(pause_ms / 1000):
+    with trio.move_on_after(throttle_ms / 1000):
         await closed.wait()
 
 
-class Steps:
-    """Awaits something, and tells the cost when the loop works for it and when it waits."""
+class TimedAwaitable:
+    """Await a request's coroutine, timing each of its steps but not the waits between them."""
 
     def __init__(self, waiting: Awaitable[Any], cost: Cost) -> None:
         self._waiting = waiting
@@ -266,16 +270,16 @@ class Steps:
 
     def __await__(self) -> Generator[Any, Any, Any]:
         steps: Any = self._waiting.__await__()
-        go_on, value = steps.send, None
+        resume, value = steps.send, None
         while True:
             self._cost.resume()
             try:
-                wish = go_on(value)
+                trap = resume(value)
             except StopIteration as end:
                 return end.value
             finally:
-                self._cost.rest()
+                self._cost.suspend()
             try:
-                go_on, value = steps.send, (yield wish)
-            except BaseException as error:  # it goes to whoever waits
-                go_on, value = steps.throw, error
+                resume, value = steps.send, (yield trap)
+            except BaseException as error:  # such as a cancellation, which is forwarded to the coroutine
+                resume, value = steps.throw, error

@@ -1,23 +1,25 @@
-"""May this transactional batch be written? Asked before the first one of a transaction in each partition (KIP-890).
+"""Verify transactional batches with the transaction coordinator before they are appended (KIP-890).
 
-Without it a batch that was delayed on its way could come after its transaction's end, and open one that nobody ever closes.
-So the coordinator has to know of the partition: up to Produce v11 the producer has added it, from v12 on it is added here. A
-partition in which the producer's transaction is open already need not ask again.
+A delayed batch could arrive after its transaction has ended, and open a transaction that is never closed. So before the
+first batch of a transaction in a partition, the coordinator must confirm that the partition is part of the transaction. Up
+to Produce v11 the producer has added the partition itself; from v12 on it is added here. A partition in which the
+producer's transaction is already open needs no verification.
 
-What is refused: an id that is not this producer's, a fenced epoch, a partition that was not added, and everything while the
-coordinator is busy with the end of the last transaction. error_codes.py has the codes for it.
+A batch is rejected if the transactional ID belongs to another producer ID, if the epoch is fenced, if the partition was not
+added, or while the coordinator is completing the previous transaction. error_codes.py maps the errors to the request
+version.
+
+This module only decides; handlers/produce.py appends. Kafka's counterpart is ReplicaManager.handleProduceAppend.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.api.context import AtOnceOrLater, Context
 from pykbroker.api.error_codes import told_error
-from pykbroker.api.handlers.produce import Admission, Refusals, append
 from pykbroker.api.long_requests import settled
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Producer
@@ -26,166 +28,173 @@ from pykbroker.errors import ApiError
 from pykbroker.log.validate import header_of
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.transaction_checks import Awaited
-from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from wire.records.batch import BatchHeader
 
 if TYPE_CHECKING:
-    from wire.messages.produce import ProduceRequest, ProduceResponse
+    from wire.messages.produce import ProduceRequest
 
-    Answer = AtOnceOrLater[ProduceResponse | None]
+FIRST_VERSION_THAT_ADDS_PARTITIONS = 12
+TRANSACTION_VERSION_2 = 2
 
-ADDS_BY_ITSELF = 12
-NEWER_PROTOCOL = 2
-
-# What these codes mean is said of the transaction's coordinator here; a reader of the message knows of no other.
-OF_THE_COORDINATOR = {
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: "the transaction's coordinator is still reading its log; ask again",
-    ErrorCode.COORDINATOR_NOT_AVAILABLE: "the transaction's coordinator cannot be reached now; ask again",
-    ErrorCode.NOT_COORDINATOR: "the transaction's coordinator has moved to another broker; ask again",
+# The default texts of these errors do not say that they are about the transaction coordinator.
+COORDINATOR_MESSAGES = {
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: "the transaction coordinator is still loading its state; retry",
+    ErrorCode.COORDINATOR_NOT_AVAILABLE: "the transaction coordinator is not available; retry",
+    ErrorCode.NOT_COORDINATOR: "the transaction coordinator has moved to another broker; retry",
     ErrorCode.TRANSACTION_ABORTABLE: "the partition was not added to the transaction",
 }
 
-ProducedPartition = tuple[bytes, str, int]  # topic id, name and partition, as the request has them
-Headers = Sequence[BatchHeader | None]
+RequestedPartition = tuple[bytes, str, int]  # topic ID, topic name and partition index, as in the request
 
 
-class Batch(NamedTuple):
-    """A transactional one."""
-
-    place: ProducedPartition
+class TransactionalBatch(NamedTuple):
+    requested: RequestedPartition
     partition: TopicPartition
     producer: Producer
     base_sequence: int
 
 
-class TransactionCheck:
-    """A request's transactional batches. unopened: those in whose partition the producer has no open transaction yet."""
+class Verification:
+    """The result of verifying the transactional batches of one request.
 
-    def __init__(self, batches: Sequence[Batch]) -> None:
-        self.batches = batches
-        self.producers = {each.producer for each in batches}
-        self.unopened: dict[ProducedPartition, TopicPartition] = {}
-        self.refusals: dict[ProducedPartition, ApiError] = {}
+    Attributes:
+        headers: The header of every batch in the request, in order, so that none is parsed twice.
+        errors: The batches that must not be appended.
+        unverified: The partitions in which the producer has no open transaction yet.
+    """
 
-    def all_refused(self, error: ApiError) -> Refusals:
-        return {each.place: error for each in self.batches}
+    def __init__(self, image: ClusterImage, request: ProduceRequest) -> None:
+        """Find the transactional batches. This only reads immutable data, so it may run in a worker thread."""
+        self.headers: list[BatchHeader | None] = []
+        self.batches: list[TransactionalBatch] = []
+        self.producers: set[Producer] = set()
+        self.errors: dict[RequestedPartition, ApiError] = {}
+        self.unverified: dict[RequestedPartition, TopicPartition] = {}
+        for topic in request.topic_data:
+            name = topic.name or image.topic_names.get(topic.topic_id, "")
+            for data in topic.partition_data:
+                header = header_of(data.records)
+                self.headers.append(header)
+                if header is not None and header.is_transactional:
+                    requested = topic.topic_id, topic.name, data.index
+                    producer = Producer(header.producer_id, header.producer_epoch)
+                    self.producers.add(producer)
+                    self.batches.append(
+                        TransactionalBatch(requested, (name, data.index), producer, header.base_sequence)
+                    )
+
+    def reject_all(self, error: ApiError) -> None:
+        self.errors.update((batch.requested, error) for batch in self.batches)
+
+    @contextmanager
+    def guard(self, ctx: Context) -> Iterator[Callable[[], ApiError | None]]:
+        """Watch for transaction markers and leader changes while an append is suspended.
+
+        Yields a function to call after each suspension. If the verification no longer holds, the function rejects all
+        transactional batches that are still to be appended, and returns the retriable error.
+        """
+        partitions = [batch.partition for batch in self.batches]
+        with ExitStack() as stack:
+            guards = [
+                stack.enter_context(ctx.broker.transactions.watch(producer.id, partitions))
+                for producer in self.producers
+            ]
+
+            def recheck() -> ApiError | None:
+                if all(guard.holds for guard in guards):
+                    return None
+                message = "the transaction ended while the request was being processed"
+                error = produce_error(ctx, ErrorCode.CONCURRENT_TRANSACTIONS, message)
+                self.reject_all(error)
+                return error
+
+            yield recheck
 
 
-def admitted(ctx: Context, request: ProduceRequest) -> Answer:
-    """Append what may be written; the answer to the request."""
-    image = ctx.broker.metadata.image
-    if not ctx.is_long:
-        return admit(ctx, request, *transactional(image, request))
+def verify(ctx: Context, request: ProduceRequest) -> AtOnceOrLater[Verification]:
+    """Verify a request that has a transactional ID.
 
-    async def later() -> ProduceResponse | None:
-        headers, batches = await ctx.run_in_thread(transactional, image, request)
-        return await settled(admit(ctx, request, headers, batches))
-
-    return later()
+    The result holds only until the next checkpoint, so the caller must append at once or use `Verification.guard`.
+    """
+    if ctx.is_long:
+        return verify_large_request(ctx, request)
+    return ask_coordinator(ctx, request, Verification(ctx.broker.metadata.image, request))
 
 
-def admit(ctx: Context, request: ProduceRequest, headers: Headers, batches: Sequence[Batch]) -> Answer:
-    asked = look(ctx, batches)
+async def verify_large_request(ctx: Context, request: ProduceRequest) -> Verification:
+    verification = await ctx.run_in_thread(Verification, ctx.broker.metadata.image, request)
+    return await settled(ask_coordinator(ctx, request, verification))
 
-    def append_but(refusals: Refusals) -> Answer:
-        return append(ctx, request, Admission(headers, refusals, partial(watched, ctx, asked)))
 
-    if len(asked.producers) > 1:
-        error = ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING, "one request, several producer ids")
-        return append_but(asked.all_refused(error))
-    if not asked.unopened:
-        return append_but(asked.refusals)
-    (producer,) = asked.producers
-    partitions = tuple(asked.unopened.values())
+def ask_coordinator(
+    ctx: Context, request: ProduceRequest, verification: Verification
+) -> AtOnceOrLater[Verification]:
+    """Complete `verification`, asking the coordinator only about what the partitions' producer state cannot decide."""
+    if len(verification.producers) > 1:
+        message = "a transactional request must not contain batches of several producer IDs or epochs"
+        verification.reject_all(ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING, message))
+        return verification
+    check_producer_state(ctx, verification)
+    if not verification.unverified:
+        return verification
+    (producer,) = verification.producers
+    partitions = tuple(verification.unverified.values())
     transactional_id = request.transactional_id
-    assert transactional_id is not None, "the request would not have come here"
+    assert transactional_id is not None
     command: AddPartitions | VerifyPartitions
-    if ctx.version >= ADDS_BY_ITSELF:
-        command = AddPartitions(transactional_id, producer, frozenset(partitions), NEWER_PROTOCOL)
+    if ctx.version >= FIRST_VERSION_THAT_ADDS_PARTITIONS:
+        command = AddPartitions(transactional_id, producer, frozenset(partitions), TRANSACTION_VERSION_2)
     elif ctx.broker.config.boolean("transaction.partition.verification.enable"):
         command = VerifyPartitions(transactional_id, producer, partitions)
     else:
-        return append_but(asked.refusals)
-    admission = ctx.broker.transactions.admit(command)
-    if not isinstance(admission, Awaited):
-        return append_but(judged(ctx.version, asked, admission))
-
-    async def later() -> ProduceResponse | None:
-        return await settled(append_but(judged(ctx.version, asked, await admission.wait())))
-
-    return later()
+        return verification
+    result = ctx.broker.transactions.admit(command)
+    if isinstance(result, Awaited):
+        return wait_for_coordinator(ctx, verification, result)
+    return apply_result(ctx, verification, result)
 
 
-@contextmanager
-def watched(ctx: Context, asked: TransactionCheck) -> Iterator[Callable[[], Refusals]]:
-    """While others have their turn before all is appended. Gives what is to be asked for again, because a marker of the
-    producer may have come in between."""
-    partitions = [each.partition for each in asked.batches]
-    busy = refusal(ctx.version, ErrorCode.CONCURRENT_TRANSACTIONS, "the transaction has ended meanwhile")
-    with ExitStack() as stack:
-        guards = [
-            stack.enter_context(ctx.broker.transactions.watch(producer.id, partitions))
-            for producer in asked.producers
-        ]
-        yield lambda: {} if all(guard.holds for guard in guards) else asked.all_refused(busy)
-
-
-def transactional(image: ClusterImage, request: ProduceRequest) -> tuple[Headers, list[Batch]]:
-    """The headers of all batches, and those that are transactional. The others are the log's business."""
-    headers: list[BatchHeader | None] = []
-    found: list[Batch] = []
-    for topic in request.topic_data:
-        name = topic.name or image.topic_names.get(topic.topic_id, "")
-        for data in topic.partition_data:
-            header = header_of(data.records)
-            headers.append(header)
-            if header is not None and header.is_transactional:
-                place = topic.topic_id, topic.name, data.index
-                producer = Producer(header.producer_id, header.producer_epoch)
-                found.append(Batch(place, (name, data.index), producer, header.base_sequence))
-    return headers, found
-
-
-def look(ctx: Context, batches: Sequence[Batch]) -> TransactionCheck:
-    asked = TransactionCheck(batches)
-    for place, (name, index), producer, base_sequence in batches:
+def check_producer_state(ctx: Context, verification: Verification) -> None:
+    """Reject the batches that a partition's producer state rules out, and find those that need the coordinator."""
+    for requested, (name, index), producer, base_sequence in verification.batches:
         try:
-            partition = ctx.broker.replicas.partition(name, index)
+            producers = ctx.broker.replicas.partition(name, index).log.producers
         except ApiError:
-            continue  # which it is told when it is to be appended
+            continue  # the append reports this error
         try:
-            partition.log.producers.check_epoch(producer.id, producer.epoch)
+            producers.check_epoch(producer.id, producer.epoch)
         except ApiError as error:
-            asked.refusals[place] = error  # before the partition joins a transaction for nothing
+            verification.errors[requested] = (
+                error  # now, or the partition would join a transaction for nothing
+            )
             continue
-        if not is_open(partition, producer):
-            asked.unopened[place] = name, index
-            if ctx.version >= ADDS_BY_ITSELF and base_sequence != 0 and not knows(partition, producer):
-                asked.refusals[place] = ApiError(
-                    ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, "the first batch of an epoch has sequence 0"
-                )
-    return asked
+        entry = producers.entries.get(producer.id)
+        if entry is not None and entry.txn_first_offset >= 0 and entry.epoch == producer.epoch:
+            continue  # the transaction is open in this partition
+        verification.unverified[requested] = name, index
+        if ctx.version >= FIRST_VERSION_THAT_ADDS_PARTITIONS and base_sequence != 0 and entry is None:
+            verification.errors[requested] = ApiError(
+                ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
+                f"the first batch of a producer epoch must have sequence number 0, not {base_sequence}",
+            )
 
 
-def is_open(partition: Partition, producer: Producer) -> bool:
-    entry = partition.log.producers.entries.get(producer.id)
-    return entry is not None and entry.txn_first_offset >= 0 and entry.epoch == producer.epoch
+async def wait_for_coordinator(ctx: Context, verification: Verification, pending: Awaited) -> Verification:
+    return apply_result(ctx, verification, await pending.wait())
 
 
-def knows(partition: Partition, producer: Producer) -> bool:
-    return producer.id in partition.log.producers.entries
-
-
-def judged(version: int, asked: TransactionCheck, result: ErrorCode | Sequence[ErrorCode]) -> Refusals:
-    """result: the coordinator's code for all partitions, or one for each."""
-    codes = [result] * len(asked.unopened) if isinstance(result, ErrorCode) else result
-    refusals = dict(asked.refusals)
-    for place, code in zip(asked.unopened, codes, strict=True):
+def apply_result(
+    ctx: Context, verification: Verification, result: ErrorCode | Sequence[ErrorCode]
+) -> Verification:
+    """Record the coordinator's result, which is one error code for all unverified partitions or one for each."""
+    codes = [result] * len(verification.unverified) if isinstance(result, ErrorCode) else result
+    for requested, code in zip(verification.unverified, codes, strict=True):
         if code is not ErrorCode.NONE:
-            refusals[place] = refusal(version, code, OF_THE_COORDINATOR.get(code))
-    return refusals
+            verification.errors[requested] = produce_error(ctx, code, COORDINATOR_MESSAGES.get(code))
+    return verification
 
 
-def refusal(version: int, code: ErrorCode, message: str | None) -> ApiError:
-    return told_error("Produce", version, ApiError(code, message))
+def produce_error(ctx: Context, code: ErrorCode, message: str | None) -> ApiError:
+    """Return the error in the form that clients of this Produce version understand."""
+    return told_error("Produce", ctx.version, ApiError(code, message))

@@ -236,7 +236,7 @@ def version() -> None:
 
     from importlib import metadata
 
-    from wire.records.walk import IS_COMPILED  # which makes them several times faster
+    from wire.records.parsing import IS_COMPILED
 
     print(f"pykbroker {metadata.version('pykbroker')} ({'compiled' if IS_COMPILED else 'plain Python'})")
 

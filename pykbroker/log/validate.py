@@ -40,6 +40,7 @@ from wire.records.batch import (
     NO_TIMESTAMP,
     PREFIX_SIZE,
     TIMESTAMP_TYPE_BIT,
+    TRANSACTIONAL_BIT,
     BatchHeader,
     Codec,
     CorruptBatch,
@@ -59,6 +60,10 @@ MANY_RECORDS = 10_000  # that are looked at in 4 ms, or 0.1 with the C extension
 LONG_BYTES, LONG_COUNT = 16 * 1024, 1000  # of a batch that has to be unpacked, or converted
 LONG_UNPACKED = 256 * 1024
 LONG_TO_SUM = 4 * 1024 * 1024  # bytes whose checksum takes milliseconds
+SMALL_BATCH_BYTES = 4096  # `takes_long` is false for an uncompressed batch that is no larger
+SPECIAL_ATTRIBUTES = (
+    TRANSACTIONAL_BIT | CODEC_MASK
+)  # the Produce handler checks such a batch, however small it is
 ABOUT_NOW_MS = 3_600_000  # as far ahead as a record may be by default (message.timestamp.after.max.ms)
 EARLIEST_MS, LATEST_MS = -(1 << 63), (1 << 63) - 1
 BROKERS_BITS = TIMESTAMP_TYPE_BIT | DELETE_HORIZON_BIT  # attributes that only a broker may set

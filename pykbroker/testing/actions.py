@@ -18,7 +18,6 @@ import trio
 from pykbroker.api import error_codes
 from pykbroker.api.bound_apis import Bound, framed, refused
 from pykbroker.api.context import Context
-from pykbroker.api.dispatch import Disconnect
 from pykbroker.api.named_resources import (
     NO_ID,
     NamedPartition,
@@ -32,6 +31,7 @@ from pykbroker.api.named_resources import (
 )
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import BUFFERS
+from pykbroker.server.net.connection import Disconnect
 from pykbroker.testing.requests import Filter
 from wire.errors import ErrorCode
 

@@ -16,7 +16,7 @@ import trio
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.handlers import metadata
 from pykbroker.api.long_requests import RequestThreads
-from pykbroker.api.repeated_produce import FIRST_WITH_START, MOST_UNLIKE
+from pykbroker.api.repeated_produce import FIRST_VERSION_WITH_LOG_START, MAX_MISSES
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster import kept_answers
 from pykbroker.server.net.connection import ProtocolError
@@ -104,7 +104,9 @@ def test_a_producer_is_answered_as_if_each_request_were_its_first(tmp_path: Path
             for _ in range(2):
                 assert short.ask(frame) == anew.ask(frame)
             context = short.connection.context
-            times_short += context is not None and context.last_produce is not None and not context.unlike
+            times_short += (
+                context is not None and context.last_produce is not None and not context.produce_misses
+            )
         assert times_short > 20
         for index in range(3):
             ends = [each.broker.partition("t", index).log.log_end_offset for each in (short, anew)]
@@ -190,15 +192,15 @@ def test_answers_are_written_once_where_records_were_appended(tmp_path: Path, ve
         bound.build = lambda response: (built.append(response), build(response))[1]
         for frame in (good, good, bad, good):
             made.ask(frame)
-        assert len(built) == (4 if version < FIRST_WITH_START else 2)
+        assert len(built) == (4 if version < FIRST_VERSION_WITH_LOG_START else 2)
 
 
 def test_who_never_says_the_same_is_not_listened_to_any_more(tmp_path: Path) -> None:
     made = Served(tmp_path)
     with served(made):
-        for number in range(MOST_UNLIKE + 5):
+        for number in range(MAX_MISSES + 5):
             made.ask(produced(("t", 0, batch(b"a")), client_id=f"c{number}"))
-        assert made.connection.context.unlike == MOST_UNLIKE
+        assert made.connection.context.produce_misses == MAX_MISSES
 
 
 def test_long_names_are_not_kept(tmp_path: Path) -> None:

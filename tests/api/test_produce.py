@@ -12,9 +12,9 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.dispatch import Disconnect
 from pykbroker.api.handlers.produce import handle
 from pykbroker.log.validate import LONG_COUNT, LONG_TO_SUM, MANY_RECORDS
+from pykbroker.server.net.connection import Disconnect
 from tests.server.data_path import NOW_MS, DataPath, batch, keyed, topic, topic_id, values
 from wire.errors import ErrorCode
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData

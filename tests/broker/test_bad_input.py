@@ -48,8 +48,11 @@ BAD = {
     "an unknown key": (framed(header(999, 3, 1)), "the unknown API key 999 (version 3)"),
     "a negative key": (framed(header(-1, 0, 1)), "the unknown API key -1"),
     "a key that is not served": (framed(header(52, 0, 1)), "the unknown API key 52"),
-    "a version above the range": (framed(header(3, 99, 1)), "Metadata v99; served are 0 to 13"),
-    "a negative version": (framed(header(3, -1, 1)), "Metadata v-1; served are 0 to 13"),
+    "a version above the range": (
+        framed(header(3, 99, 1)),
+        "Metadata v99; the supported versions are 0 to 13",
+    ),
+    "a negative version": (framed(header(3, -1, 1)), "Metadata v-1; the supported versions are 0 to 13"),
     "a truncated body": (framed(header(3, 4, 1) + b"\0\0"), "Metadata v4:"),
     "a body that lacks its last byte": (framed(request("Metadata", 4, topics=[])[4:-1]), "Metadata v4:"),
     "a string longer than the frame": (framed(header(3, 0, 1) + b"\0\0\0\1\x7f\xffabc"), "Metadata v0:"),

@@ -1,27 +1,25 @@
-"""One client connection as a machine over a Transport: bytes in, whole requests to the service, answers out, in order.
+"""One connection as a state machine over a Transport: it frames requests, passes them to a service, and sends the responses.
 
-Nothing here waits or knows the event loop. The poller calls `on_ready` when the transport may have become readable or
-writable, and the connection then goes as far as it can:
+Nothing here blocks. The poller calls `on_ready` when the transport may have become readable or writable, and the connection
+then proceeds as far as it can:
 
-    OPEN, nothing pending      read what has come, serve every complete frame, send all answers at once
-    a request is waited for    muted: nothing more is read or served until its answer is there (Kafka mutes the channel too),
-                               and for a while longer if the client has used more than it may (`pause`)
-    the peer ends its stream   who made it wait is told (`when_ended`): most such peers are gone, a few still read
-    answers do not fit         muted: the peer does not read; nothing more is read until the kernel took them all
-    closed                     nothing
+    open                     It reads, processes every complete frame, and sends all responses in one call.
+    a request is waiting     It is muted, as Kafka mutes a channel: nothing more is read or processed until the response is
+                             ready, and until the throttle time has passed if the client exceeded a quota (`pause`).
+    the peer sent EOF        A waiting request is notified (`when_ended`). Most such peers are gone, but a few still read.
+    the send buffer is full  It is muted until the kernel has accepted all pending responses.
+    closed                   It does nothing.
 
-It gives way after one to two milliseconds, wherever it stands in what has come, and is called again
-behind the others (machine/poller.py).
+A connection yields after one to two milliseconds, wherever it is in the received data, and the poller calls it again after
+the other connections (machine/poller.py). Responses are sent strictly in the order of the requests. A peer that sends
+without reading can tie up only one read and the responses to it, up to about SEND_ABOVE bytes.
 
-So answers come strictly in the order of requests, and a peer that sends without reading can hold no more memory here than
-the answers of one piece (SEND_ABOVE) and one received piece.
+An incomplete frame is received directly into its own buffer. That buffer grows with the data that has actually arrived (4
+KiB at first, then four times the received size up to 1 MiB, then twice), so a peer that only declares a length costs almost
+nothing. A request is parsed in the receive buffer, and a `records` field remains a view of that buffer until the log has
+written it. Only then can the buffer be reused for another frame (`Budget.keep`).
 
-A frame that has not arrived whole is received straight into a buffer of its own. That buffer grows with the data that
-really came (4 KiB for the first bytes, then four times what is there up to 1 MiB, then twice): a peer that only announces a
-length costs next to nothing. A request is parsed where it lies in the receive buffer: a `records` field stays a view of it
-until the log has written it. Only then may another frame be received there (`Budget.keep`).
-
-docs/decisions/0005-one-poller.md compares this with a task for each connection.
+Kafka's counterpart is KafkaChannel. docs/decisions/0005-one-poller.md compares this design with one task per connection.
 """
 
 from __future__ import annotations
@@ -42,64 +40,80 @@ from wire.framing import check_length
 
 logger = get_logger(__name__)
 
-RECEIVE_BYTES = 64 * 1024  # one read; larger pieces measured no faster
-FRAME_BYTES = 4 * 1024  # smallest buffer of a frame that did not arrive whole
-GROW_FACTOR = 4  # a buffer may be this much larger than what has come,
-GROW_BYTES = 1024 * 1024  # as long as it is below this; then it doubles,
-GROWN_AT_ONCE = 4 * 1024 * 1024  # until that is more than these: new memory takes a millisecond a megabyte
-SEND_ABOVE = 256 * 1024  # bytes of answers that are sent before the next request is served
-PIECE_BYTES = 128 * 1024  # in which more than that is sent: about what the kernel takes at once
-STORED_BYTES = 1024 * 1024  # of a file in one piece, since nothing is copied
-WORTH_COUNTING = 4 * 1024  # bytes of a request that waits: most are short
+RECEIVE_BYTES = 64 * 1024  # per read; larger reads were no faster
+MIN_FRAME_BUFFER_BYTES = 4 * 1024
+GROW_FACTOR = 4  # a frame's buffer may be this many times the received size,
+GROW_BYTES = 1024 * 1024  # up to this size; then it doubles,
+MAX_GROWTH_BYTES = (
+    4 * 1024 * 1024
+)  # but by no more than this, because new memory takes a millisecond per megabyte
+SEND_ABOVE = (
+    256 * 1024
+)  # more pending response bytes than this are sent before the next request is processed,
+PIECE_BYTES = 128 * 1024  # in pieces of this size, which is about what the kernel accepts at once
+SENDFILE_BYTES = 1024 * 1024  # a piece of a file can be larger, because it is not copied
+MIN_CHARGED_BYTES = 4 * 1024  # a smaller waiting request, as most are, is not charged to the memory budget
 LENGTH_BYTES = 4
-LENGTH = struct.Struct(">I")  # negative ones are longer than any limit so
-LENGTH_AT = LENGTH.unpack_from
-NUMBERS = itertools.count(1)
+unpack_length = struct.Struct(">I").unpack_from  # unsigned, so that a negative length exceeds every limit
+CONNECTION_NUMBERS = itertools.count(1)
 
 Answer = list[Part]
 
 
 class ProtocolError(Exception):
-    """The peer broke the protocol: the connection is closed and the text is the one log line."""
+    """The peer violated the protocol. The connection is closed, and the message is logged."""
+
+
+class Disconnect(ProtocolError):
+    """Raised by a handler to close the connection without a response, as after a failed append with acks=0."""
 
 
 class Service(Protocol):
-    """What a connection hands its requests to (`api.dispatch`)."""
+    """The receiver of a connection's requests, such as `api.dispatch.Dispatcher`."""
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
-        """The answer to the request at buffer[start:end]: a list of buffers, the first with the length prefix; None for
-        no answer; or a coroutine that returns one of these. Raises ProtocolError."""
+        """Process the request in `buffer[start:end]`. Raises ProtocolError.
+
+        Returns:
+            The response as a list of buffers, of which the first begins with the length prefix; None for no response; or a
+            coroutine that returns one of these.
+        """
 
     def closed(self, connection: Connection, reason: str | None) -> None:
-        """The connection is over; reason: what the peer did wrong, None for a normal end."""
+        """Called when the connection is closed. `reason` is what the peer did wrong, or None for a normal close."""
 
 
 class Connection:
-    """One peer.
+    """The connection to one peer.
 
-    spawn: starts an async function as a task of the server. listener: name of the listener it came in by. last_active_ms:
-    monotonic time of the last request; waiting: a request is being waited for; ended: the peer sends nothing more; all for
-    the idle check. on_more: called when there is more to do, but others' turn, outside of `on_ready`. after_others: as in
-    `machine.poller`. number: higher than that of all connections that were opened before it.
+    Attributes:
+        listener: The name of the listener that accepted it.
+        number: Higher than that of every connection that was opened earlier.
+        last_active_ms: The monotonic time of the last request. This and the next two serve the idle check.
+        waiting: A request is waiting for its response.
+        ended: The peer has sent EOF.
+        on_more: Called when the connection yields with work left, outside of `on_ready`.
+        after_others: The poller's `after_others`, which defers a send until the other ready connections are processed.
+        pause: Set by the service for a waiting request. It is awaited after the response, before anything more is read.
     """
 
     __slots__ = (
         "_budget",
+        "_charged_bytes",
         "_frame",
-        "_have",
-        "_head",
-        "_held",
-        "_hurry",
-        "_is_long",
+        "_frame_received",
+        "_is_streaming",
         "_limit_name",
         "_now_ms",
+        "_on_end",
         "_outgoing",
         "_outgoing_bytes",
-        "_parked",
-        "_parked_bytes",
+        "_partial_length",
         "_readable",
-        "_rest",
         "_spawn",
+        "_unprocessed",
+        "_waiting_buffer",
+        "_waiting_bytes",
         "after_others",
         "closed",
         "context",
@@ -132,11 +146,15 @@ class Connection:
         budget: Budget,
         limit_name: str = "socket.request.max.bytes",
     ) -> None:
-        """limit_name: what whoever sends a larger frame is told to have passed."""
+        """
+        Args:
+            spawn: Starts an async function as a task of the server.
+            limit_name: The setting that the log line names if a frame exceeds `max_frame_bytes`.
+        """
         self.transport = transport
         self.service = service
         self.listener = listener
-        self.number = next(NUMBERS)
+        self.number = next(CONNECTION_NUMBERS)
         self.max_frame_bytes = max_frame_bytes
         self._limit_name = limit_name
         self.peer_host, self.peer_port = transport.peer_host, transport.peer_port
@@ -148,85 +166,79 @@ class Connection:
         self.closed = False
         self.on_close: Callable[[Connection], None] | None = None
         self.on_more: Callable[[Connection], None] | None = None
-        self.after_others: Callable[[Afterwards], bool] = nobody
-        self.context: Any = None  # the service's own
-        # Nothing more is read before it has ended. Whoever serves sets it, for the request that is waited for.
+        self.after_others: Callable[[Afterwards], bool] = never_defer
+        self.context: Any = None  # for the service's use
         self.pause: Callable[[Connection], Awaitable[None]] | None = None
-        self.principal = ANONYMOUS  # until a login or a certificate says another
+        self.principal = ANONYMOUS  # until SASL or a client certificate authenticates the peer
         self._spawn = spawn
         self._budget = budget
-        self._held = 0  # as the budget knows it
-        self._parked_bytes = 0  # of the request that is waited for,
-        self._parked: bytearray | None = None  # and the frame's buffer, if it came in pieces
+        self._charged_bytes = 0  # as last reported to the budget
+        self._waiting_bytes = 0  # the size of the waiting request,
+        self._waiting_buffer: bytearray | None = None  # and its buffer, if it arrived in pieces
         self._readable = False
-        self._hurry: Callable[[], None] | None = None
-        # What was received: from where on it is to be served, and its size.
-        self._rest: tuple[Buffer, int, int] | None = None
-        # A frame that has not arrived whole, of which _have bytes are there.
-        self._frame: bytearray | None = None
-        self._have = 0
-        self._head = b""  # the first bytes of a frame that do not even tell its length
+        self._on_end: Callable[[], None] | None = None
+        self._unprocessed: tuple[Buffer, int, int] | None = (
+            None  # received data, and the start and end of what is left
+        )
+        self._frame: bytearray | None = None  # an incomplete frame,
+        self._frame_received = 0  # and how many of its bytes have arrived
+        self._partial_length = b""  # the start of a frame whose length prefix is incomplete
         self._outgoing: list[Part] = []
-        self._is_long = False  # what goes out is
         self._outgoing_bytes = 0
+        self._is_streaming = False  # a large response is being sent in pieces
 
     @property
     def peer(self) -> str:
-        """HOST:PORT, for log lines."""
+        """The peer's HOST:PORT, for log lines."""
         return f"{self.peer_host}:{self.peer_port}"
 
     def on_ready(self, ended: bool = False) -> bool:
-        """The transport may have become readable or writable. True: there is more to read, but it is others' turn.
+        """Proceed, because the transport may have become readable or writable. Return whether work is left.
 
-        ended: the peer has ended the stream, which is told once only, maybe together with its last bytes.
+        Args:
+            ended: The peer has sent EOF. The poller reports that only once, possibly together with the last bytes.
         """
         self._readable = True
         if ended:
-            self._end()
-        return self._go_on()
+            self._mark_ended()
+        return self._proceed()
 
-    def _end(self) -> None:
+    def _mark_ended(self) -> None:
         self.ended = True
-        if self._hurry is not None:
-            self._hurry()
+        if self._on_end is not None:
+            self._on_end()
 
-    def when_ended(self, hurry: Callable[[], None]) -> None:
-        """For a request that waits: call `hurry` once the peer has ended its stream, which it may have done already, or the
-        connection is closed here.
+    def when_ended(self, callback: Callable[[], None]) -> None:
+        """Call `callback` when the peer sends EOF or the connection is closed, or at once if that has already happened.
 
-        Whoever waits for something to happen then answers with what there is. If the peer is gone, sending that shows it.
+        A waiting request, such as a Fetch, then responds with what it has. If the peer is gone, the send reveals that.
         """
-        self._hurry = hurry
+        self._on_end = callback
         if self.ended:
-            hurry()
+            callback()
 
     def close(self, reason: str | None = None) -> None:
-        """End the connection; reason as in `Service.closed`."""
+        """Close the connection, and pass `reason` to `Service.closed`."""
         if self.closed:
             return
         self.closed = True
-        self._rest, self._frame, self._parked, self._outgoing = None, None, None, []
+        self._unprocessed, self._frame, self._waiting_buffer, self._outgoing = None, None, None, []
         self._budget.release(self)
         if self.on_close is not None:
             self.on_close(self)
         self.transport.close()
         self.service.closed(self, reason)
-        self._end()  # a fetch may wait for weeks, and keeps its request for so long
+        self._mark_ended()  # otherwise a Fetch could keep its request in memory for weeks
 
     def _close_failed(self, error: OSError) -> None:
         self.close(None if is_disconnect(error) else f"the connection failed: {error}")
 
-    def _go_on(self, only_sends: bool = False) -> bool:
-        """As `on_ready`. Whatever goes wrong on one connection ends that connection and no other."""
+    def _proceed(self, only_send: bool = False) -> bool:
+        """Call `_pump`, and turn any failure into the close of this connection alone."""
         if self.closed:
             return False
         try:
-            has_more = self._pump(only_sends)
-            if has_more is None:
-                return False
-            if self._outgoing_bytes or self._held or self.waiting or self._frame is not None:
-                self._note_held()
-            return has_more
+            return self._pump(only_send)
         except ProtocolError as error:
             self.close(str(error))
         except OSError as error:
@@ -236,51 +248,65 @@ class Connection:
             self.close()
         return False
 
-    def _note_held(self) -> None:
-        """Tell the budget what stays in memory until the peer does something, or its request is answered."""
-        held = self._outgoing_bytes
-        if self._is_long:  # may stand in a file still
-            held = sum(len(part) for part in self._outgoing if isinstance(part, BUFFERS))
-        if self._frame is not None:
-            held += len(self._frame)
-        if self.waiting and self._parked_bytes >= WORTH_COUNTING:
-            held += self._parked_bytes
-        if held != self._held and not self.closed:
-            self._held = held
-            self._budget.hold(self, held)
+    def _pump(self, only_send: bool) -> bool:
+        """Send, receive and process requests until that would block or the turn is over.
 
-    def _pump(self, only_sends: bool) -> bool | None:
-        """Go as far as possible; True if it stopped only for the others' sake, None if it goes on in a moment
-        (`send_after_others`). only_sends: give way behind the first send."""
-        last_ms = -1 if only_sends else 0  # of this turn; 0: it has not begun
+        Args:
+            only_send: End the turn after the first send.
+
+        Returns:
+            Whether there is more work that needs no new event from the transport.
+        """
+        has_more = False
+        deadline_ms = None  # set at the first use of the clock; a turn takes 1 to 2 ms, and shorter ones cost more sends
         while True:
             if self._outgoing_bytes:
-                if self._rest is None and self.after_others(self.send_after_others):
-                    return None
+                if self._unprocessed is None and self.after_others(self._send_deferred):
+                    return False  # `_send_deferred` continues in a moment, and updates the budget
                 if not self._send():
-                    return False
-                if self._is_long:
-                    now = self._now_ms()
-                    last_ms = last_ms or now + 1
-                    if now > last_ms:
-                        return True
+                    break
+                if self._is_streaming:
+                    now_ms = self._now_ms()
+                    if deadline_ms is None:
+                        deadline_ms = now_ms + 1
+                    if only_send or now_ms > deadline_ms:
+                        has_more = True
+                        break
                     continue
-            if self.waiting or self.closed or not (self._readable or self._rest):
-                return False
-            self.last_active_ms = now = self._now_ms()
-            last_ms = last_ms or now + 1  # a turn takes 1 to 2 ms: shorter ones cost a send each
-            if now > last_ms:
-                return True
-            if self._rest is not None:
-                (data, at, size), self._rest = self._rest, None
-                self._serve(data, at, size, last_ms)
+            if self.waiting or self.closed or not (self._readable or self._unprocessed):
+                break
+            self.last_active_ms = now_ms = self._now_ms()
+            if deadline_ms is None:
+                deadline_ms = now_ms + 1
+            if only_send or now_ms > deadline_ms:
+                has_more = True
+                break
+            if self._unprocessed is not None:
+                (data, at, size), self._unprocessed = self._unprocessed, None
+                self._process(data, at, size, deadline_ms)
             elif self._frame is not None:
                 self._receive_frame(self._frame)
             elif received := self._receive():
-                self._serve(received, 0, len(received), last_ms)
+                self._process(received, 0, len(received), deadline_ms)
+        if self._outgoing_bytes or self._charged_bytes or self.waiting or self._frame is not None:
+            self._update_budget()
+        return has_more
+
+    def _update_budget(self) -> None:
+        """Charge the memory that stays in use until the peer acts or its request is answered."""
+        held = self._outgoing_bytes
+        if self._is_streaming:  # parts of the response may still be in a file
+            held = sum(len(part) for part in self._outgoing if isinstance(part, BUFFERS))
+        if self._frame is not None:
+            held += len(self._frame)
+        if self.waiting and self._waiting_bytes >= MIN_CHARGED_BYTES:
+            held += self._waiting_bytes
+        if held != self._charged_bytes and not self.closed:
+            self._charged_bytes = held
+            self._budget.hold(self, held)
 
     def _receive(self) -> bytes | None:
-        """One read."""
+        """Read once. Return None if nothing has arrived or the peer has closed the connection."""
         data = self.transport.receive(RECEIVE_BYTES)
         if not data:
             if data is None:
@@ -289,17 +315,20 @@ class Connection:
                 self.close()
             return None
         if len(data) < RECEIVE_BYTES and not self.ended:
-            self._readable = False  # edge: what comes after a short read is announced anew
-        if self._head:
-            data, self._head = self._head + data, b""
+            self._readable = False  # edge-triggered: data after a short read causes a new event
+        if self._partial_length:
+            data, self._partial_length = self._partial_length + data, b""
         return data
 
     def _receive_frame(self, frame: bytearray) -> None:
-        size = LENGTH_BYTES + int(LENGTH.unpack_from(frame)[0])
-        if self._have == len(frame):
-            frame.extend(bytes(frame_room(self._have, size) - self._have))
-        # Both views end here, whoever still holds them (a profiler does): with one the frame could not grow.
-        with memoryview(frame) as view, view[self._have : size] as room:
+        """Read once into the buffer of an incomplete frame."""
+        (length,) = unpack_length(frame)
+        size = LENGTH_BYTES + length
+        if self._frame_received == len(frame):
+            frame.extend(bytes(frame_buffer_size(self._frame_received, size) - self._frame_received))
+        # Release both views even if something, such as a profiler, still refers to them: a view keeps the frame from
+        # growing.
+        with memoryview(frame) as view, view[self._frame_received : size] as room:
             count = self.transport.receive_into(room)
         if count is None:
             self._readable = False
@@ -307,20 +336,20 @@ class Connection:
         if count == 0:
             self.close()
             return
-        self._have += count
-        if self._have == size:
-            self._rest, self._frame = (frame, 0, size), None
+        self._frame_received += count
+        if self._frame_received == size:
+            self._unprocessed, self._frame = (frame, 0, size), None
 
-    def _serve(self, data: Buffer, at: int, size: int, last_ms: int) -> None:
-        """Serve the complete frames in data[at:size], up to the end of that millisecond. Nothing waits to be sent."""
+    def _process(self, data: Buffer, at: int, size: int, deadline_ms: int) -> None:
+        """Process the complete frames in `data[at:size]` until the deadline has passed. No response may be pending."""
         pending = 0
         try:
             while True:
                 start = at + LENGTH_BYTES
                 if start > size:
-                    self._head, at = bytes(data[at:]), size
+                    self._partial_length, at = bytes(data[at:]), size
                     break
-                (length,) = LENGTH_AT(data, at)
+                (length,) = unpack_length(data, at)
                 end = start + length
                 if length > self.max_frame_bytes:
                     check_length(bytes(data[at:start]), self.max_frame_bytes, self._limit_name)
@@ -332,39 +361,40 @@ class Connection:
                 at = end
                 if answer.__class__ is list:
                     self._outgoing += answer
-                    (length,) = LENGTH_AT(answer[0])
+                    (length,) = unpack_length(answer[0])
                     pending += LENGTH_BYTES + length
                     if pending > SEND_ABOVE:
                         break
                 elif answer is not None:
-                    self.waiting, self._parked_bytes = True, length
-                    self._spawn(self._wait, answer)
+                    self.waiting, self._waiting_bytes = True, length
+                    self._spawn(self._await_response, answer)
                     break
-                if at == size or self._now_ms() > last_ms:
+                if at == size or self._now_ms() > deadline_ms:
                     break
         except (ProtocolError, FrameError) as error:
             self._outgoing_bytes = pending
             if pending:
-                self._send()  # what was right before it is answered
+                self._send()  # respond to the valid requests before the bad one
             raise ProtocolError(str(error)) from None
         self._outgoing_bytes = pending
         if at < size:
             if not self.closed:
-                self._rest = data, at, size
+                self._unprocessed = data, at, size
             return
-        if data.__class__ is bytearray:  # a frame that came in pieces
+        if data.__class__ is bytearray:  # a frame that arrived in pieces
             if self.waiting:
-                self._parked = data
+                self._waiting_buffer = data
             else:
                 self._budget.keep(data)
 
     def _begin_frame(self, head: memoryview, size: int) -> None:
-        self._frame = self._budget.take(size) or bytearray(frame_room(len(head), size))
-        self._frame[: len(head)] = head
-        self._have = len(head)
+        self._frame = self._budget.take(size) or bytearray(frame_buffer_size(len(head), size))
+        with memoryview(self._frame) as view:  # assigning to a bytearray's slice would copy `head` twice
+            view[: len(head)] = head
+        self._frame_received = len(head)
 
-    async def _wait(self, waiting: Awaitable[Answer | None]) -> None:
-        """Until a parked request has its answer; then go on where the connection stood."""
+    async def _await_response(self, waiting: Awaitable[Answer | None]) -> None:
+        """Wait for a request's response, send it, and unmute the connection."""
         try:
             answer = await waiting
         except ProtocolError as error:
@@ -374,48 +404,48 @@ class Connection:
             logger.exception("a bug ended the connection of %s", self.peer)
             self.close()
             return
-        if self._parked is not None:
-            self._budget.keep(self._parked)
-            self._parked = None
+        if self._waiting_buffer is not None:
+            self._budget.keep(self._waiting_buffer)
+            self._waiting_buffer = None
         if self.pause is not None:
-            self._parked_bytes = 0
-            pause, self.pause, self._hurry = self.pause, None, None
+            self._waiting_bytes = 0
+            pause, self.pause, self._on_end = self.pause, None, None
             self.reply(answer)
             answer = None
             await pause(self)
-        self.waiting, self._hurry = False, None
+        self.waiting, self._on_end = False, None
         self.reply(answer)
 
     def reply(self, answer: Answer | None) -> None:
-        """Send it and go on. While a request is waited for, nothing more is read: so its answer may come before its end."""
+        """Send a response and proceed. A waiting request may call this before it ends; the connection stays muted."""
         if self.closed:
             return
         if answer:
             self._outgoing += answer
             self._outgoing_bytes += sum(map(len, answer))
-        if self._go_on() and self.on_more is not None:
+        if self._proceed() and self.on_more is not None:
             self.on_more(self)
 
-    def send_after_others(self) -> None:
-        """See `machine.poller.Afterwards`: what is still to be read waits for this one's next turn."""
+    def _send_deferred(self) -> None:
+        """Send the responses that `_pump` deferred. Further input waits for the next turn (`machine.poller.Afterwards`)."""
         if self.closed or not self._outgoing_bytes:
             return
         try:
             has_more = not self._send() or self._outgoing_bytes or self._readable
-            if not (has_more or self.waiting or self._held or self._frame is not None):
-                return  # as nearly always
+            if not (has_more or self.waiting or self._charged_bytes or self._frame is not None):
+                return  # the usual case
         except OSError as error:
             self._close_failed(error)
             return
-        if self._go_on(only_sends=True) and self.on_more is not None:
+        if self._proceed(only_send=True) and self.on_more is not None:
             self.on_more(self)
 
     def _send(self) -> bool:
-        """Send what fits of the answers, or the next piece of a long one; False if the peer takes no more now."""
-        if self._is_long or self._outgoing_bytes > SEND_ABOVE:
+        """Send the pending responses, or the next piece of a large one. Return False if the send buffer is full."""
+        if self._is_streaming or self._outgoing_bytes > SEND_ABOVE:
             return self._send_piece()
         while True:
-            sent = self.transport.send(self._outgoing, self._outgoing_bytes)  # type: ignore[arg-type]  # not a long one
+            sent = self.transport.send(self._outgoing, self._outgoing_bytes)  # type: ignore[arg-type]  # only large ones have file parts
             self._outgoing_bytes -= sent
             if not self._outgoing_bytes:
                 self._outgoing = []
@@ -430,7 +460,7 @@ class Connection:
             if isinstance(first, BUFFERS):
                 sent = self.transport.send(*first_bytes(self._outgoing, PIECE_BYTES))
             else:
-                sent = self.transport.send_stored(first, min(len(first), STORED_BYTES))
+                sent = self.transport.send_stored(first, min(len(first), SENDFILE_BYTES))
         except OSError as error:
             stored = [part for part in self._outgoing if not isinstance(part, BUFFERS)]
             if stored and not is_disconnect(error):
@@ -438,15 +468,19 @@ class Connection:
             raise
         self._outgoing = drop(self._outgoing, sent)
         self._outgoing_bytes -= sent
-        self._is_long = self._outgoing_bytes > 0
+        self._is_streaming = self._outgoing_bytes > 0
         return sent > 0
 
 
-def nobody(call: Afterwards) -> bool:
-    """Nobody else is ever ready at the same time."""
+def never_defer(call: Afterwards) -> bool:
+    """The default `after_others`, for a connection without a poller."""
     return False
 
 
-def frame_room(have: int, size: int) -> int:
-    """Bytes for a frame of `size` bytes of which `have` have come; more than `have`, if the frame is."""
-    return min(size, max(2 * have, FRAME_BYTES, min(GROW_FACTOR * have, GROW_BYTES)), have + GROWN_AT_ONCE)
+def frame_buffer_size(received: int, size: int) -> int:
+    """Return the buffer size for an incomplete frame of `size` bytes. It is always more than `received`."""
+    return min(
+        size,
+        max(2 * received, MIN_FRAME_BUFFER_BYTES, min(GROW_FACTOR * received, GROW_BYTES)),
+        received + MAX_GROWTH_BYTES,
+    )

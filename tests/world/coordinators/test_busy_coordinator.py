@@ -12,7 +12,7 @@ from tests.world.transactional import TRANSACTION, Producer
 from wire.errors import ErrorCode
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 
-UNREACHABLE = "the transaction's coordinator cannot be reached now; ask again"
+UNREACHABLE = "the transaction coordinator is not available; retry"
 
 
 async def answered(cluster: Cluster, producer: Producer, index: int, version: int) -> Any:

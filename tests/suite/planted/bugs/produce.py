@@ -37,7 +37,7 @@ BUGS = (
         says="A batch whose answer was lost with the connection is stored twice, since it comes again over another one.",
         blind=True,
         edits=(
-            Edit(HANDLER, "SHORT = 4096", "WROTE: dict[object, object] = {}\nSHORT = 4096"),
+            Edit(HANDLER, "ACKS_ALL = -1", "WROTE: dict[object, object] = {}\nACKS_ALL = -1"),
             Edit(
                 HANDLER,
                 "                    appended = partition.append_as_leader(records, CLIENT, acks, checked, header)\n",
@@ -91,15 +91,15 @@ BUGS = (
         edits=(
             Edit(
                 HANDLER,
-                "log, now = partition.log, ctx.broker.clock.now_ms()\n",
-                "log, now = partition.log, ctx.broker.clock.now_ms()\n"
+                "log, time_ms = partition.log, ctx.broker.clock.now_ms()\n",
+                "log, time_ms = partition.log, ctx.broker.clock.now_ms()\n"
                 "                        planned = log.log_end_offset\n",
             ),
             Edit(
                 HANDLER,
                 "base_offset, last_offset, append_time_ms, log_start_offset, _ = appended\n",
                 "base_offset, last_offset, append_time_ms, log_start_offset, _ = appended\n"
-                "            base_offset = base_offset if checked is None else planned\n",
+                "                base_offset = base_offset if checked is None else planned\n",
             ),
         ),
     ),
@@ -138,8 +138,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/handlers/produce.py",
-                "        if failures:\n            name, row =",
-                "        if failures and not responses:\n            name, row =",
+                "            if self.failures:\n                name, row =",
+                "            if self.failures and not self.topics:\n                name, row =",
             ),
         ),
     ),

@@ -1,3 +1,0 @@
-"""`pykbroker version` imports IS_COMPILED from here."""
-
-from wire.records.parsing import IS_COMPILED as IS_COMPILED
