@@ -35,6 +35,12 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
     _path = ""
     _files: Files
 
+    @property
+    def header(self) -> BatchHeader:
+        """The header of the first batch."""
+        header, _, _ = self
+        return header
+
     def write(self, files: Files, directory: str) -> BatchFile:
         """Writes the file. May be called in any thread."""
         _, size, tail = self

@@ -21,8 +21,9 @@ from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.epochs import EPOCH_FILE
 from pykbroker.log.file_pool import FilePool, Handle
 from pykbroker.log.index import AbortedIndex
+from pykbroker.log.log_state import LogState
 from pykbroker.log.producers import SNAPSHOT_SUFFIX
-from pykbroker.log.recovery import RecoveredLog, first_unflushed
+from pykbroker.log.recovery import first_unflushed
 from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offset_name
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, File, Files
 
@@ -100,38 +101,8 @@ class FlushJob:
         self.done = True
 
 
-class FlushedLog:
-    """A log as far as it is on the disk.
-
-    recovery_point: up to there everything was flushed. cuts: how often something was cut off at the end. failure: of a flush
-    or a cut: what the disk holds is not known then, and nothing is appended.
-    """
-
-    def __init__(self, pool: FilePool, path: str, loaded: RecoveredLog) -> None:
-        self.pool = pool
-        self.path = path
-        self.segments = loaded.segments
-        self.epochs = loaded.epochs
-        self.producers = loaded.producers
-        self._ends = loaded.ends
-        self.log_end_offset = loaded.log_end_offset
-        self.recovery_point = loaded.recovery_point
-        self.cuts = 0
-        self.failure: OSError | None = None
-        # The failure is that of a cut, and the disk has lost nothing that it had taken.
-        self.is_half_cut = False
-        self._abandoned = False
-        self._bases = [segment.base_offset for segment in self.segments]
-        self._active = self.segments[-1]
-        self._directory_changed = loaded.changed
-        # partition.metadata is made durable with the first records that are: nobody asks whose an empty log is.
-        self._is_id_durable = loaded.recovery_point > 0
-        self._snapshots = loaded.snapshots  # offsets, rising
-        self._unsynced_snapshots: list[int] = []  # rising
-        self._bytes_since_snapshot = 0
-
-    def _refusal(self, failure: OSError) -> OSError:
-        return OSError(errno.EIO, f"the disk failed earlier: {failure}", self.path)
+class FlushedLog(LogState):
+    """The operations of a `Log` that flush and close it."""
 
     def begin_flush(self) -> FlushJob | None:
         """A job that makes what was appended durable, None if there is nothing to do; `end_flush` must follow.

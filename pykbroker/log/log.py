@@ -4,11 +4,12 @@ An append is: check the batch (validate.py), check its producer's sequence, roll
 fresh bytes and the rest as it was received with one call, and only then note offset, producer and epoch. A write that
 fails leaves everything as it was. What is large was written before (batch_file.py).
 
-A log has layers, and each knows those above it in this list:
+A log is built in layers, and each uses only those above it in this list:
 
-    flush.py           how it gets onto the disk
-    segmented_log.py   how its segments come and go: rolling, deleting, cutting
-    log.py             what is appended and read
+    log_state.py       all attributes, and their invariants
+    flush.py           flushing and closing
+    segmented_log.py   rolling, deleting, truncating and replacing segments
+    log.py             appending and reading
 
 A flush can run in another thread; everything else is called from one thread, and nothing here waits. Time comes in as an
 argument.
@@ -40,7 +41,6 @@ from pykbroker.log.validate import (
     CLIENT,
     AppendOrigin,
     Checked,
-    ValidationRules,
     check,
     check_run,
     header_of,
@@ -65,8 +65,6 @@ _new_tuple = tuple.__new__  # calling a NamedTuple is a function call more
 
 class Log(SegmentedLog):
     """The log of one partition. Offsets are absolute; log_end_offset is the next record's."""
-
-    _topic_id: bytes | None = None  # it is read when somebody asks
 
     @classmethod
     def open(
@@ -95,10 +93,6 @@ class Log(SegmentedLog):
         loader = Loader(pool, path, SegmentLimits.of(settings), now_ms, settings.is_compacted, pace, is_new)
         loaded = loader.load(recovery_point=recovery_point, log_start_offset=log_start_offset, clean=clean)
         return cls(pool, path, topic, partition, settings, loaded)
-
-    def update_settings(self, settings: TopicSettings) -> None:
-        super().update_settings(settings)
-        self.rules = ValidationRules(settings)
 
     # appending
 
@@ -151,11 +145,12 @@ class Log(SegmentedLog):
         large. Raises: ApiError.
         """
         checked = check(records, header, self.rules, CLIENT, now_ms)
-        return checked if checked[1] < LARGE else BatchFile(checked).write(self.pool.files, self.path)
+        _, size, _ = checked
+        return checked if size < LARGE else BatchFile(checked).write(self.pool.files, self.path)
 
     def _append_file(self, file: BatchFile, records: Buffer, leader_epoch: int, now_ms: int) -> Appended:
         """As `append`, of a client's batch that stands in a file."""
-        header = file[0]
+        header = file.header
         if header.producer_id >= 0 and (earlier := self.producers.check(header)) is not None:
             return self._answer_again(earlier)
         offset = self.log_end_offset
@@ -202,7 +197,11 @@ class Log(SegmentedLog):
         file: what `write_run` gave for them a moment ago. Returns None if there is no whole batch. Raises: ApiError
         CORRUPT_MESSAGE, INVALID_RECORD for what cannot follow; OSError.
         """
-        if file is not None and file.directory == self.path and file[0].base_offset >= self.log_end_offset:
+        if (
+            file is not None
+            and file.directory == self.path
+            and file.header.base_offset >= self.log_end_offset
+        ):
             return self._append_run(records, file.found, now_ms, file)
         found = check_run(records, self.log_end_offset)
         return self._append_run(records, found, now_ms) if found else None
@@ -213,8 +212,9 @@ class Log(SegmentedLog):
         """
         with suppress(ApiError):
             if found := check_run(records, next_offset):
-                size = found[-1][0] + found[-1][1].size
-                file = BatchFile((found[0][1], size, [memoryview(records)[PREFIX_SIZE:size]]))
+                (_, first), (last_position, last) = found[0], found[-1]
+                size = last_position + last.size
+                file = BatchFile((first, size, [memoryview(records)[PREFIX_SIZE:size]]))
                 file.found = found
                 return file.write(self.pool.files, self.path)
         return None
@@ -226,8 +226,8 @@ class Log(SegmentedLog):
         now_ms: int,
         file: BatchFile | None = None,
     ) -> Appended:
-        first, last = found[0][1], found[-1][1]
-        size = found[-1][0] + last.size
+        (_, first), (last_position, last) = found[0], found[-1]
+        size = last_position + last.size
         newest = max(header.max_timestamp for _, header in found)
         segment = self._segment_for(size, first.base_offset, last.last_offset, newest, now_ms)
         if file is not None and segment.size:
@@ -239,7 +239,8 @@ class Log(SegmentedLog):
             if file is None:
                 segment.append([memoryview(records)[:size]], size, last.last_offset, newest)
             else:
-                segment.begin_with(file.path(), PREFIX.pack(*first[:3]), size, last.last_offset, newest)
+                prefix = PREFIX.pack(first.base_offset, first.batch_length, first.partition_leader_epoch)
+                segment.begin_with(file.path(), prefix, size, last.last_offset, newest)
                 self._directory_changed = True
         except OSError:
             # Or a follower would claim to have records of them. The disk may be full; the next `save` writes it.
@@ -273,7 +274,7 @@ class Log(SegmentedLog):
             age = max_timestamp - first if first >= 0 <= max_timestamp else now_ms - active.created_ms
             if age > self._roll_after_ms:
                 return self._roll_for(base_offset, last_offset, now_ms)
-            self._young_upto = -1 if first < 0 else first + self._roll_after_ms
+            self._young_upto = NO_TIMESTAMP if first < 0 else first + self._roll_after_ms
         return active
 
     def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> Segment:

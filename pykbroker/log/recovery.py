@@ -295,9 +295,10 @@ class Loader:
         told = position
         for found in scan(file, position, end, verify=verify):
             yield found
-            if found[0] - told >= SCAN_CHUNK:
-                self.pace(found[0] - told)
-                told = found[0]
+            reached, _, _ = found
+            if reached - told >= SCAN_CHUNK:
+                self.pace(reached - told)
+                told = reached
         self.pace(end - told)
 
     # after any other stop

@@ -234,7 +234,7 @@ class Segment:
     def locate(self, offset: int) -> BatchPosition | None:
         """The first batch whose last offset is at or above `offset`, None if the segment ends before."""
         for place in self.walk(self.index.lookup(offset - self.base_offset)):
-            if place[3] >= offset:
+            if place.last_offset >= offset:
                 return place
         return None
 

@@ -10,18 +10,15 @@ so that a process which dies in between leaves a log without a hole.
 
 from __future__ import annotations
 
-import zlib
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log import segment_swap
-from pykbroker.log.file_pool import FilePool
 from pykbroker.log.flush import FlushedLog
 from pykbroker.log.recovery import Loader, RecoveredLog
-from pykbroker.log.segment import Segment, SegmentLimits
+from pykbroker.log.segment import Segment
 from pykbroker.machine.files import waiting_for_others
 from wire.errors import ErrorCode
 
@@ -29,41 +26,7 @@ REMOVED_AT_ONCE = 32  # segments: three or four files of each are renamed
 
 
 class SegmentedLog(FlushedLog):
-    """A log as a row of segments, of which the last is written to.
-
-    cleaned_upto: compaction has looked at everything before. aside: files that left the log: who takes them from here
-    removes them, or the next start does.
-    """
-
-    def __init__(
-        self,
-        pool: FilePool,
-        path: str,
-        topic: str,
-        partition: int,
-        settings: TopicSettings,
-        loaded: RecoveredLog,
-    ) -> None:
-        """For `Log.open`."""
-        super().__init__(pool, path, loaded)
-        self.truncated_bytes = loaded.truncated_bytes  # by recovery when the log was opened
-        self.topic = topic
-        self.partition = partition
-        self.log_start_offset = loaded.log_start_offset
-        self.cleaned_upto = 0
-        self.aside: list[str] = []
-        self._exchange: segment_swap.SegmentSwap | None = None  # that is not finished
-        self._roll_after_ms = 0
-        # Records of these times do not make the active segment old enough for a new one; -1: nobody has looked.
-        self._young_upto = -1
-        self.update_settings(settings)
-
-    def update_settings(self, settings: TopicSettings) -> None:
-        """The topic's settings have changed: they hold from the next append on."""
-        self.settings = settings
-        self._limits = SegmentLimits.of(settings)
-        self._active.limits = self._limits._replace(preallocate_bytes=self._active.limits.preallocate_bytes)
-        self._set_roll_time()
+    """The operations of a `Log` that roll, delete, truncate and replace segments."""
 
     # a new one
 
@@ -99,17 +62,6 @@ class SegmentedLog(FlushedLog):
             # This comes last: it may fail, and what has lost a file must not be appended to.
             self._remove_segments([old])
         return new
-
-    def _set_roll_time(self) -> None:
-        """segment.ms, less a share of segment.jitter.ms that follows from the segment's name: no dice needed."""
-        self._young_upto = -1
-        jitter = self.settings.segment_jitter_ms
-        self._roll_after_ms = self.settings.segment_ms
-        if self.settings.is_compacted:  # what stands in the active segment cannot be compacted
-            self._roll_after_ms = min(self._roll_after_ms, self.settings.max_compaction_lag_ms)
-        if jitter > 0:
-            name = f"{self.topic}-{self.partition}-{self._active.base_offset}"
-            self._roll_after_ms -= zlib.crc32(name.encode()) % min(jitter, self._roll_after_ms + 1)
 
     # the old ones
 
