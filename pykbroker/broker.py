@@ -22,6 +22,7 @@ from pykbroker.core.cluster.image import NO_CONTROLLER, BrokerImage, ClusterImag
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC
 from pykbroker.core.cluster.znodes import MalformedZnode
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
+from pykbroker.log.log_dir_owner import check_owner
 from pykbroker.log.log_dirs import LogDirs
 from pykbroker.log.znodes_copy import noted_count
 from pykbroker.machine.files import most_open_files
@@ -30,7 +31,7 @@ from pykbroker.machine.world import World, machine
 from pykbroker.program_log import get_logger
 from pykbroker.protection import Protection
 from pykbroker.registration import RETRY_S, Registration, failed
-from pykbroker.server.cluster.broker_stores import open_store
+from pykbroker.server.cluster.broker_stores import check_configured_cluster_id, open_store
 from pykbroker.server.cluster.feature_levels import FeatureLevels
 from pykbroker.server.cluster.membership import Membership
 from pykbroker.server.cluster.metadata_cache import MetadataCache
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
     from pykbroker.api.client_rights import ClientRights
     from pykbroker.api.waiting_admin_clients import WaitingAdminClients
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import Seat
+    from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.paths import DataPaths
     from pykbroker.core.telemetry.clients import ClientTelemetry
     from pykbroker.metrics.port import Metrics
@@ -79,11 +80,11 @@ class Broker:
         world: World | None = None,
         zookeeper_listen: str | None = None,
         around: Sequence[Around] = (),
-        seat: Seat | None = None,
+        quorum: QuorumPlan | None = None,
     ) -> None:
         """Binds the ports and opens the directories, which `run` gives back. world: the machine's own if None.
         zookeeper_listen: HOST:PORT where clients of ZooKeeper may use the znodes. around: as in `Dispatcher`.
-        seat: among those that keep the znodes together.
+        quorum: the node's part in a metadata quorum, if it has one.
 
         Raises: StartError, and nothing is held.
         """
@@ -105,7 +106,9 @@ class Broker:
                 self.metrics = metrics_port.Metrics(self, config, self.world, metrics_address)
                 undo.callback(self.metrics.port.close)
                 around = self._around = self.metrics.traffic.around, *around
-            self.protection = Protection(config, lambda: self.config, self.metadata, self.world, around)
+            self.protection = Protection(
+                config, lambda: self.config, self.metadata, self.world, around, quorum
+            )
             ways = self.protection.ways_to_brokers(self.id, lambda: self.poller)
             self.ports = Ports(self.world.network, config)
             undo.callback(self.ports.close)
@@ -121,7 +124,13 @@ class Broker:
                 undo.callback(port.close)
             noted = noted_count(self.world.files, self.log_dirs.signed_paths)
             first = partial(begin_if_older, noted, self.log_dirs.cluster_id, self.id)
-            self.znodes = open_store(self.id, config, paths.store_dir, self.world, port, first, seat, noted)
+            cluster_id = self._check_identity()
+            if (controller := self.protection.controller) is not None:
+                controller.bind()
+                undo.callback(controller.close)
+            self.znodes = open_store(
+                self.id, config, paths.store_dir, self.world, port, first, controller, noted, cluster_id
+            )
             self.store = self.znodes.store
             undo.pop_all()
         self.advertises = self.ports.are_advertised
@@ -228,6 +237,20 @@ class Broker:
         self._recovered = False
         self._is_ready = False
         self.metadata.subscribe(self._image_changed)
+
+    def _check_identity(self) -> str | None:
+        """Return the cluster ID that the log directories or the settings name. Raise StartError if they contradict.
+
+        This comes before the store is opened, so that a voter with another node's volume never takes part in the quorum.
+        """
+        stored_id = self.log_dirs.cluster_id
+        if stored_id is None:
+            return self.config.text("pykbroker.cluster.id") or self.log_dirs.formatted_for
+        check_configured_cluster_id(self.config, stored_id, ",".join(self.log_dirs.signed_paths))
+        for directory in self.log_dirs.dirs:
+            if (directory.properties or {}).get("cluster.id") == stored_id:
+                check_owner(directory.path, directory.properties, self.id, stored_id)
+        return stored_id
 
     @property
     def authorizer(self) -> Authorizer | None:

@@ -20,7 +20,7 @@ from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import Seat
+    from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.paths import DataPaths
 
 logger = get_logger(__name__)
@@ -36,15 +36,15 @@ def run(
     paths: DataPaths,
     ready_fd: int | None = None,
     zookeeper_listen: str | None = None,
-    seat: Seat | None = None,
+    quorum: QuorumPlan | None = None,
     on_ready: Callable[[], None] = lambda: None,
 ) -> int:
-    """Serve until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129). seat: as a `Broker` has it. Raises: StartError."""
+    """Serve until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129). Raises: StartError."""
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     while True:
         try:
-            return run_once(config, paths, ready_fd, zookeeper_listen, seat, on_ready)
+            return run_once(config, paths, ready_fd, zookeeper_listen, quorum, on_ready)
         except StartInterrupted as error:
             logger.warning("%s: it starts again", error)
 
@@ -54,11 +54,11 @@ def run_once(
     paths: DataPaths,
     ready_fd: int | None,
     zookeeper_listen: str | None,
-    seat: Seat | None,
+    quorum: QuorumPlan | None,
     on_ready: Callable[[], None],
 ) -> int:
     """Raises: StartError."""
-    broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, seat=seat)
+    broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, quorum=quorum)
 
     def ready() -> None:
         settle_the_collector()

@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING
 
 from pykbroker.config.authorizer import authorizer_of
 from pykbroker.config.between_brokers import BetweenBrokers, between_brokers
+from pykbroker.config.broker import LISTENER_PREFIX
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.config.loading import listeners_of
+from pykbroker.config.loading import controller_names, listeners_of
 from pykbroker.core.cluster.image import NOTHING, ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
+from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
 
 if TYPE_CHECKING:
@@ -28,8 +30,10 @@ if TYPE_CHECKING:
     from pykbroker.api.request_costs import Meter
     from pykbroker.api.services import Services
     from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.world import World
+    from pykbroker.server.cluster.controller_network import ControllerNetwork
     from pykbroker.server.cluster.metadata_cache import MetadataCache
     from pykbroker.server.controller.config_admin import ConfigAdmin
     from pykbroker.server.net.connection import Service
@@ -72,6 +76,7 @@ class Protection:
         metadata: MetadataCache,
         world: World,
         around: Sequence[Around],
+        quorum: QuorumPlan | None = None,
     ) -> None:
         """config: as it is now. around: as in `Dispatcher`, whether or not there is a gate. Raises: ConfigError."""
         self._static_config = static_config
@@ -86,6 +91,7 @@ class Protection:
             for each in listeners_of(static_config)
             if each.protocol.startswith("SASL_")
         }
+        self.controller = None if quorum is None else controller_network_of(static_config, quorum, world)
         self._listeners: Sequence[Listener] = ()
         self._first_users: Mapping[str, str] = {}
         if first_users := static_config.text("pykbroker.create.users"):
@@ -141,6 +147,8 @@ class Protection:
 
             self._certificates = NewCertificates(self.tls, self._config, self._world.threads)
             nursery.start_soon(self._certificates.run)
+        if self.controller is not None and not self.controller.listeners:  # A voter's loop does this itself.
+            nursery.start_soon(self.controller.renew_certificates)
         for offered in self._logins.values():
             nursery.start_soon(offered.run)
         if self.tokens is not None:
@@ -187,6 +195,8 @@ class Protection:
         """Whether listeners can use the new settings of TLS and logins. If they could not use the former ones either, who
         mends them one by one is let. Raises: ConfigError.
         """
+        if self.controller is not None:
+            refuse_dynamic_controller_settings(before, after)
         if dynamic(before, "sasl.") != dynamic(after, "sasl."):
             for offered in self._logins.values():
                 if (lacks := offered.problem(after)) and not offered.problem(before):
@@ -261,10 +271,31 @@ class Protection:
             self._guard_requests()
 
 
+def controller_network_of(config: BrokerConfig, plan: QuorumPlan, world: World) -> ControllerNetwork:
+    """Return the node's controller network, not yet bound. Raise ConfigError if its security settings cannot be used."""
+    if {plan.outgoing[1], *(each.protocol for each in plan.listeners)} == {"PLAINTEXT"}:
+        from pykbroker.server.cluster.controller_network import ControllerNetwork
+
+        return ControllerNetwork(config, plan, world)
+    from pykbroker.server.security.secure_controller_network import SecureControllerNetwork
+
+    return SecureControllerNetwork(config, plan, world)
+
+
 def dynamic(config: BrokerConfig, kind: str) -> list[dict[str, str]]:
     """What requests have set of one kind."""
     layers = config.broker_dynamic, config.default_dynamic
     return [{name: text for name, text in each.items() if kind in name} for each in layers]
+
+
+def refuse_dynamic_controller_settings(before: BrokerConfig, after: BrokerConfig) -> None:
+    """Raise ConfigError for a dynamic setting of a controller listener, which would have no effect."""
+    for listener in controller_names(after):
+        prefix = f"{LISTENER_PREFIX}{listener.lower()}."
+        for old, new in zip(dynamic(before, prefix), dynamic(after, prefix), strict=True):
+            for name in (name for name, value in new.items() if old.get(name) != value):
+                fix = "a controller listener uses only static settings; set it in the node's configuration and restart"
+                raise ConfigError(name, "[hidden]", fix)
 
 
 def has_any(configs: Configs, *kinds: str) -> bool:

@@ -29,7 +29,7 @@ import trio
 from wire.errors import FrameError, WireError
 from wire.framing import FrameReader
 from zk import proto, schemas
-from zk.access import Identity, digest_id
+from zk.access import MAX_IDENTITY_BYTES, Identity, digest_id
 from zk.errors import AuthFailed, MarshallingError, SessionExpired, SessionMoved, Unimplemented, ZkError
 from zk.expiry import monotonic_ms
 from zk.fourletter import WORDS
@@ -92,7 +92,7 @@ class Connection:
         self._now = 0.0  # when this turn began, or its last request was done
         self._asked: tuple[float, int] | None = None  # since when how many requests wait for their answers
         self._over = False  # what is unsent is the last that the client gets
-        self._awaits = False  # another server's answer, before anything else is read (zk/ensemble/clients.py)
+        self._awaits = False  # another server's answer, before anything else is read (zk/ensemble/servers.py)
         self._closed = False
 
     # -- the stream
@@ -315,6 +315,9 @@ class Connection:
         else:
             self._over = True
             raise AuthFailed(None, f"{request.scheme} is no way to authenticate here")
+        if len(identity.id.encode()) > MAX_IDENTITY_BYTES:
+            self._over = True
+            raise AuthFailed(None, f"the user name is longer than {MAX_IDENTITY_BYTES} bytes")
         if identity not in self.who:
             self.who = (*self.who, identity)
 

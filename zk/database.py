@@ -117,6 +117,7 @@ class Database:
         self.ended_sessions: tuple[int, ...] = ()  # of former processes, ended when this one opened
         self.snapshot_every = SNAPSHOT_EVERY
         self.failure: OSError | None = None  # why the database closed by itself; None if it did not
+        self.on_write_error: Callable[[OSError], None] = lambda error: None  # An append has failed.
         self.durable_zxid = 0 if storage.is_dirty else storage.last_zxid
         # Clients may hear of what was written up to here: the disk has it, or, of a member of an ensemble, a majority.
         self.settled_zxid = self.durable_zxid
@@ -282,6 +283,7 @@ class Database:
         try:
             self.storage.append(txn)
         except OSError as error:
+            self.on_write_error(error)
             raise StorageError(error) from error
         except ValueError as error:
             raise BadArguments(None, str(error)) from None

@@ -144,12 +144,17 @@ STEPS: dict[int, Message | None] = {
 _READS: dict[int, Message | None] = {Op.GET_CHILDREN: schemas.ReadRequest, Op.GET_DATA: schemas.ReadRequest}
 
 
+def read_steps(raw: bytes, limit: int) -> list[tuple[int, Any]]:
+    """Parse the operations of a multi. Raise BadArguments if there are more than `limit`, unless that is 0."""
+    steps = list(islice(proto.read_multi(raw, STEPS), limit + 1 if limit else None))
+    if limit and len(steps) > limit:
+        raise BadArguments(None, f"a multi may have at most {limit} operations")
+    return steps
+
+
 def _multi(connection: Connection, xid: int, raw: bytes) -> bytes:
     """All or nothing; a failure is told operation by operation, and the header says nothing of it."""
-    most = connection.server.limits.max_operations
-    asked = list(islice(proto.read_multi(raw, STEPS), most + 1 if most else None))
-    if most and len(asked) > most:
-        raise BadArguments(None, f"a transaction has {most} operations here at most")
+    asked = read_steps(raw, connection.server.limits.max_operations)
     if not asked:
         return proto.build_multi(())
     try:
@@ -272,7 +277,7 @@ def _without_password(entry: Acl) -> Acl:
 
 
 def _sync(connection: Connection, xid: int, request: schemas.PathRequest) -> bytes:
-    """There is one server, and it has seen everything."""
+    """Build the response. In an ensemble the request has already waited for the leader (zk/ensemble/servers.py)."""
     return proto.build(schemas.PathResponse, path=request.path)
 
 

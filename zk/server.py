@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 import trio
 
 from zk import proto
-from zk.access import Identity
+from zk.access import MAX_IDENTITY_BYTES, Identity
 from zk.connection import Connection
 from zk.data import MAX_PACKET_BYTES, WatchEvent
 from zk.database import Database, StartBlocking
@@ -184,6 +184,8 @@ class Server:
             with trio.fail_after(HANDSHAKE_S):
                 certified = await certified_name(stream)
             if certified is not None:
+                if len(certified.encode()) > MAX_IDENTITY_BYTES:
+                    return
                 connection.who = (Identity("x509", certified), *connection.who)
             await transport.run(connection.on_ready)
         finally:
@@ -331,8 +333,10 @@ def host_of(transport: Transport) -> str:
 
 
 def address_of(stream: Any) -> str:
-    """HOST:PORT of the client; 127.0.0.1:0 for a stream in memory. Raises: OSError."""
+    """Return the client's HOST:PORT, or raise OSError. A stream without a socket or a `peer_address` has 127.0.0.1:0."""
     while not hasattr(stream, "socket"):
+        if hasattr(stream, "peer_address"):
+            return str(stream.peer_address)
         if not hasattr(stream, "transport_stream"):
             return "127.0.0.1:0"
         stream = stream.transport_stream

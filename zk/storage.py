@@ -28,7 +28,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import NamedTuple
+from typing import NamedTuple, TypeVarTuple
 
 from zk import snapshot as snapshots
 from zk import txnlog
@@ -53,6 +53,8 @@ RESERVE_NAME = ".reserve"
 DATA_NAME = "version-2"
 MEMBER_NAME = "memberSince"  # of a member of an ensemble (zk/ensemble/replica.py)
 _HARMLESS_NAMES = frozenset((LOCK_NAME, SECRET_NAME, RESERVE_NAME, DATA_NAME, "myid", "lost+found"))
+
+Arguments = TypeVarTuple("Arguments")
 
 
 class Recovery(NamedTuple):
@@ -284,20 +286,27 @@ class Storage:
         record = txnlog.record_of(raw)
         if len(record) > MAX_TXN_BYTES:
             raise ValueError(f"a transaction of {len(record)} bytes is larger than {MAX_TXN_BYTES}")
-        try:
-            self._append(txn.zxid, record)
-        except OSError as error:
-            if (
-                self._reserve is None
-                or error.errno not in OUT_OF_SPACE
-                or not self._reserve.give(len(record))
-            ):
-                raise
-            self._append(txn.zxid, record)
+        self.write_with_reserve(len(record), self._append, txn.zxid, record)
         self._size += len(record)
         self._dirty = True
         self.last_zxid, self.latest = txn.zxid, raw
         self.since_snapshot += changes_of(txn)
+
+    def write_with_reserve(
+        self, size: int, write: Callable[[*Arguments], None], *arguments: *Arguments
+    ) -> None:
+        """Call `write`. If the disk is full, release `size` bytes of the reserve and call it once more."""
+        try:
+            write(*arguments)
+        except OSError as error:
+            if self._reserve is None or error.errno not in OUT_OF_SPACE or not self._reserve.give(size):
+                raise
+            write(*arguments)
+
+    def refill_reserve(self) -> None:
+        """Restore the reserve to its full size, if the disk has enough free space."""
+        if self._reserve is not None:
+            self._reserve.fill()
 
     def keep_reserve(self, size: int) -> None:
         """Keep so many bytes for a disk that is full."""
@@ -403,8 +412,7 @@ class Storage:
             self._retired.append((self.last_zxid, self._log))
             self._log = None
         self.since_snapshot = 0
-        if self._reserve is not None:
-            self._reserve.fill()
+        self.refill_reserve()
 
     def write_snapshot(self, snapshot: Snapshot) -> None:
         """Writes it and deletes what it makes superfluous. Blocks; may run in a thread while transactions are

@@ -19,7 +19,7 @@ Kafka counterpart: SaslServerAuthenticator.
 from __future__ import annotations
 
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import trio
@@ -32,7 +32,7 @@ from pykbroker.config.loading import protocol_on
 from pykbroker.errors import ApiError, shortened
 from pykbroker.machine.transport import Buffer
 from pykbroker.server.net.connection import Answer, Connection, ProtocolError
-from pykbroker.server.security.mechanisms import LoginExchange, LoginRefused, Success
+from pykbroker.server.security.mechanisms import LoginExchange, LoginRefused, Success, run_step
 from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
 from wire.errors import ErrorCode
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
 SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
 HANDSHAKE = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its key
 LENGTH = struct.Struct(">i")
-LONG = 8 * 1024  # bytes of a message that is looked at beside the loop
 LONGEST_NAME = 100  # characters of a user's name in the log
 LEAST_BETWEEN_LOGINS_MS = 1000  # of one connection
 
@@ -206,17 +205,9 @@ class Door:
         After a failure, also one by a bug, there is no further step. Raises: LoginRefused.
         """
         assert login.exchange is not None
-        run = self._broker.world.threads.run
         login.failure = f"its login by {login.mechanism} failed"
         try:
-            if len(data) > LONG:
-                outcome = await run(login.exchange.step, data)
-            else:
-                outcome = login.exchange.step(data)
-            if callable(outcome):
-                outcome = await run(outcome)
-            elif isinstance(outcome, Awaitable):
-                outcome = await outcome
+            outcome = await run_step(login.exchange, data, self._broker.world.threads)
             lifetime_ms = self._let_in(connection, login, outcome) if isinstance(outcome, Success) else 0
         except LoginRefused as error:
             named = f" as {shortened(error.user, LONGEST_NAME)!r}" if error.user else ""

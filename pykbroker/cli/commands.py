@@ -187,18 +187,14 @@ def recover(
     """Bring back lost topics from their logs. Those are topics that the broker does not know any more."""
     import trio
 
+    from pykbroker.cli.quorum_plan import plan_quorum
     from pykbroker.cli.recover import recover
-    from pykbroker.config.image_variables import is_a_container
-    from pykbroker.config.kraft_quorum import place_of
     from pykbroker.config.loading import Options, load
     from pykbroker.machine.world import machine
 
     program_log.configure("warning")
     settings, paths, *_ = load(config, os.environ, sets, Options(None, data_dir, None, zookeeper))
-    place = place_of(settings, is_a_container(os.environ))
-    if place is not None:  # `serve` looks for the znodes there, too
-        settings = type(settings)({**settings.given, **place.settings})
-    said = trio.run(recover, paths, machine(), settings)
+    said = trio.run(recover, paths, machine(), settings, plan_quorum(settings, paths))
     print("\n".join(said) or "There are no topics to bring back.")
 
 

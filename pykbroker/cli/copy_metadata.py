@@ -28,7 +28,7 @@ from pykbroker.text.words import counted
 from zk import snapshot as snapshots
 from zk.client import ClientStore, with_tls
 from zk.data import OPEN_ACL_UNSAFE, is_session
-from zk.ensemble.replica import CURRENT
+from zk.ensemble.replica import CURRENT_EPOCH_FILE
 from zk.errors import NoAuth, NoNode, ZkError
 from zk.operations import Create, Delete, SetData, Step
 from zk.sessions import is_embedded
@@ -89,7 +89,7 @@ async def _read_directory(directory: str, world: World, config: BrokerConfig) ->
     data = f"{store}/{DATA_NAME}"
     if not files.exists(data):
         raise _refuse(directory, "there are no znodes")
-    if files.exists(f"{data}/{CURRENT}"):
+    if files.exists(f"{data}/{CURRENT_EPOCH_FILE}"):
         raise _refuse(
             directory,
             "it belongs to one server of an ensemble, and another one may know more. Start them, and give HOST:PORT",

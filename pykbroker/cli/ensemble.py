@@ -21,11 +21,13 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, opening
 from pykbroker.server.net.binding import bind_option
 from pykbroker.text.addresses import bracketed
-from zk.ensemble.clients import MemberServer
-from zk.ensemble.member import Member, Times, reason_of
-from zk.ensemble.refusing import refuse
+from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
+from zk.ensemble.not_serving import reject_client
+from zk.ensemble.peer_log import describe
+from zk.ensemble.quorum_peer import QuorumPeer
 from zk.ensemble.replica import Replica
-from zk.ensemble.votes import Address
+from zk.ensemble.servers import QuorumServer
+from zk.ensemble.term import PeerIo
 from zk.errors import StoreOpenError
 from zk.server import Limits
 from zk.transport import Polled
@@ -60,7 +62,7 @@ async def take_part(
     number = number_of_this(data_dir, servers)
     tick_s = limits.tick_ms / 1000
     sync_s = tick_s * settings.sync_limit
-    times = Times(tick_s, tick_s * settings.init_limit, sync_s, silence_s=sync_s)
+    times = Timeouts(tick_s, tick_s * settings.init_limit, sync_s, silence_s=sync_s)
     own = servers[number]
     name = f"server.{number}"
     host = bracketed(own.host)
@@ -71,33 +73,32 @@ async def take_part(
     clients = KeptOpen(port if tls is None else trio.SSLListener(port, tls))
     poller = world.network.new_poller(world.clock)
 
-    async def serve(server: MemberServer | None) -> None:
+    async def serve(server: QuorumServer | None) -> None:
         """The port for clients, by whichever server there is."""
         if server is None:
-            await trio.serve_listeners(refuse, [clients])
+            await trio.serve_listeners(reject_client, [clients])
         elif tls is None:
             await server.run(port=port, poller=poller)
         else:
             await server.run([clients])
 
     worker = Worker(poller)
-    member = Member(
-        number,
-        {each: Address(*server) for each, server in servers.items()},
-        replica,
-        times=times,
-        limits=limits,
-        connect=world.network.connect,
-        polled=lambda stream: Polled(world.network.for_poller(stream), poller),
-        serve=serve,
-        start_blocking=worker.start,
+    config = EnsembleConfig(
+        number, {each: ServerAddress(*server) for each, server in servers.items()}, times, limits
     )
+    io = PeerIo(
+        world.network.connect,
+        lambda stream: Polled(world.network.for_poller(stream), poller),
+        serve,
+        worker.start,
+    )
+    member = QuorumPeer(config, replica, io)
 
     async def work() -> object:
         try:
             await member.run(votes, peers)
         except* StoreOpenError as group:  # after the leader's history had taken the place of this one's
-            raise StartError(reason_of(group), ExitCode.DATAERR) from None
+            raise StartError(describe(group), ExitCode.DATAERR) from None
         return replica.database.failure
 
     try:

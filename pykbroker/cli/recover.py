@@ -18,6 +18,7 @@ from functools import partial
 import trio
 
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.kraft_quorum import QuorumPlan
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.found_logs import FoundLog
@@ -27,6 +28,7 @@ from pykbroker.log.log_names import STRAY, marked_path
 from pykbroker.log.znodes_copy import noted_count
 from pykbroker.machine.files import Files, move_directory
 from pykbroker.machine.world import World
+from pykbroker.protection import controller_network_of
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.broker_stores import BrokerStore, open_database, open_store, opening
 from pykbroker.server.cluster.metadata_cache import MetadataCache
@@ -37,10 +39,16 @@ from zk.database import Database
 from zk.errors import CorruptStore
 
 
-async def recover(paths: DataPaths, world: World, config: BrokerConfig | None = None) -> list[str]:
+async def recover(
+    paths: DataPaths, world: World, config: BrokerConfig | None = None, quorum: QuorumPlan | None = None
+) -> list[str]:
     """Brings back what can be; says for people what came of it, a line each. config: None for the defaults."""
 
     config = config or BrokerConfig({})
+    controller = None
+    if quorum is not None:  # The command connects to the voters as a broker does, and is no voter itself.
+        config = BrokerConfig({**config.given, **quorum.settings})
+        controller = controller_network_of(config, quorum._replace(server_id=None, listeners=()), world)
     patience = {"zookeeper.connection.timeout.ms": str(config.integer("zookeeper.session.timeout.ms"))}
     config = BrokerConfig({**patience, **config.given})  # only a broker waits for as long as it takes
     broker_id, cluster_id = _owner(world.files, paths)
@@ -49,7 +57,7 @@ async def recover(paths: DataPaths, world: World, config: BrokerConfig | None = 
         noted = noted_count(world.files, log_dirs.signed_paths)
         first = partial(begin_if_older, noted, cluster_id, broker_id)
         said = [] if config.text("zookeeper.connect") else await _mend(paths.store_dir, world, first)
-        store = open_store(broker_id, config, paths.store_dir, world, first=first)
+        store = open_store(broker_id, config, paths.store_dir, world, first=first, controller=controller)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(store.run, _return)
             try:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from pykbroker.config.paths import DataPaths
 
 INTERRUPTED = 130
+QUORUM_SETTINGS = "process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"
 READY_FD = option("N", "When ready, write HOST:PORT and a newline to this file descriptor.", least=0)
 EMULATE = option("VERSION", "Behave like this Apache Kafka release, such as 3.9 (docs/emulation.md).")
 
@@ -117,37 +118,26 @@ def serve(options: ServeOptions) -> int:
 
 
 def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> int:
-    zookeeper_listen, seat = options.zookeeper_listen, None
-    if config.is_set("process.roles") or config.is_set("controller.quorum.voters"):
-        from pykbroker.config.image_variables import is_a_container
-        from pykbroker.config.kraft_quorum import place_of
-        from pykbroker.program_log import get_logger
+    zookeeper_listen, quorum = options.zookeeper_listen, None
+    if zookeeper_listen is not None or any(map(config.is_set, QUORUM_SETTINGS)):
+        from pykbroker.cli.quorum_plan import plan_metadata_ports
 
-        place = place_of(config, is_a_container(os.environ))
-        if place is not None:
-            keepers = place.settings.get("zookeeper.connect", "this node")
-            text = "the nodes of controller.quorum.voters are one cluster, whose metadata is at %s"
-            get_logger("pykbroker.settings").info(text, keepers)
-        if place is not None and not place.is_broker:
-            from pykbroker.cli.zookeeper import run_controller
+        quorum, zookeeper_listen = plan_metadata_ports(config, paths, zookeeper_listen)
+    if quorum is not None:
+        config = type(config)({**config.given, **quorum.settings})
+        if not quorum.is_broker:
+            from pykbroker.cli.controller import run_controller
 
-            return run_controller(place, paths, options.ready_fd)
-        if place is not None:
-            config = type(config)({**config.given, **place.settings})
-            seat = place.seat
-            if seat is not None and zookeeper_listen not in (None, place.listen):
-                text = "--zookeeper-listen has no effect: several controllers serve the metadata, each at its own address"
-                get_logger("pykbroker.settings").warning(text)
-            zookeeper_listen = place.listen if seat is not None else zookeeper_listen or place.listen
+            return run_controller(config, quorum, paths, options.ready_fd)
 
     from pykbroker import process  # after the settings, so that a wrong one is told before Trio is imported
 
     if options.schema_registry is None:
-        return process.run(config, paths, options.ready_fd, zookeeper_listen, seat)
+        return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum)
     from pykbroker.cli.registry_beside import registry_beside
 
     with registry_beside(config, options.schema_registry, options.log_level):
-        return process.run(config, paths, options.ready_fd, zookeeper_listen, seat)
+        return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum)
 
 
 def tell_of_loopback(is_told_where: bool) -> None:

@@ -16,7 +16,7 @@ import trio
 from pykbroker.errors import ConfigError, ExitCode
 from pykbroker.machine.announcing import SWITCH_INTERVAL_S, reached_at, say, tell_ready
 from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+from pykbroker.machine.this_process import raise_open_files_limit
 from pykbroker.machine.world import machine
 from pykbroker.process import run_loop, settle_the_collector, stop_on_signals
 from pykbroker.program_log import get_logger
@@ -25,8 +25,6 @@ from pykbroker.server.net.binding import bind_option
 from zk.server import Limits
 
 if TYPE_CHECKING:
-    from pykbroker.config.kraft_quorum import QuorumPlace
-    from pykbroker.config.paths import DataPaths
     from pykbroker.config.zoo_cfg import ZooCfg
 
 logger = get_logger(__name__)
@@ -71,28 +69,6 @@ def run(
             await database.close()
 
     return run_loop(serve)
-
-
-def run_controller(place: QuorumPlace, paths: DataPaths, ready_fd: int | None) -> int:
-    """A node whose process.roles say that it is a controller and no broker (config/kraft_quorum.py); the exit code."""
-    if place.listen is None:
-        logger.warning(
-            "controller.quorum.bootstrap.servers does not name this controller: it has nothing to do, and may be left out"
-        )
-        with awaited_end() as ends:
-            return ends.get()
-    if place.seat is None:
-        return run(place.listen, paths.store_dir, ready_fd, Limits(max_connections_per_ip=0))
-    from pykbroker.server.cluster.voting import Voting
-
-    raise_open_files_limit()
-    sys.setswitchinterval(SWITCH_INTERVAL_S)
-    world = machine()
-    port = bind_option(world.network, "listeners", place.listen)
-    session_timeout_ms = int(place.settings["zookeeper.session.timeout.ms"])
-    voting = Voting(place.seat, paths.store_dir, world, port, session_timeout_ms)
-    said = "is a controller on", paths.store_dir
-    return run_loop(until_ended, said, port, ready_fd, voting.run, None, "controller")
 
 
 def tls_of(certificate: str | None, client_ca: str | None) -> ssl.SSLContext | None:

@@ -1,154 +1,212 @@
-"""Several nodes of KRaft (process.roles, controller.quorum.voters) as one cluster.
+"""The role of a node in a cluster that is configured as for KRaft (`process.roles`, `controller.quorum.*`).
 
-Brokers that belong together share their znodes. The nodes that name each other as voters keep them together, as an ensemble
-(zk/ensemble), and everybody finds them where the controllers listen. All come to the same answer, since all have the same
-list. One controller alone does not know of the brokers beside it, and serves its own znodes at that place.
+The voters store the cluster metadata together, as a ZooKeeper ensemble (zk/ensemble), and all nodes reach it through the
+controller listeners. The voters are those of `controller.quorum.voters`, or else all addresses of
+`controller.quorum.bootstrap.servers`. A single voter needs no ensemble, and serves its embedded store.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import LOOPBACK
-from pykbroker.config.listeners import parse_listeners
-from pykbroker.config.loading import controller_names
+from pykbroker.config.listeners import ListenerAddress, parse_listeners
+from pykbroker.config.loading import controller_listeners_of, controller_names, controller_protocol
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import address_of, addresses_of, bracketed
+from pykbroker.text.addresses import address_of, bracketed
+from pykbroker.text.words import list_of
 
 VOTERS = "controller.quorum.voters"
 SERVERS = "controller.quorum.bootstrap.servers"
-MOST_REPLICAS = 3
-ELECTION_MS = 3_000  # after which a new leader of the ensemble counts the time of all sessions anew
+INITIAL_CONTROLLERS_FILE = "pykbroker.initial-controllers"
+"""The file in a log directory where `kafka-storage format` stores `--initial-controllers`."""
+MAX_DEFAULT_REPLICAS = 3
+ELECTION_MS = 3_000  # The time to replace a lost quorum leader, after which all session timeouts restart.
+
+IsLocal = Callable[[str, str], bool | None]
+"""Given a listener's bind address and a host name, return whether connections to that host reach the listener.
+
+The result is None if the name does not resolve. The function raises ValueError if the name also stands for other machines.
+"""
 
 
 class Voter(NamedTuple):
-    id: int
+    """A voter. Its `node.id` is None if the settings give only its address."""
+
+    id: int | None
     host: str
     port: int
 
-
-class Seat(NamedTuple):
-    """A voter among several, as a member of their ensemble. number: of this one, from 1 on, in the order of the ids."""
-
-    number: int
-    voters: Sequence[Voter]
+    def __str__(self) -> str:
+        return f"{bracketed(self.host)}:{self.port}"
 
 
-class QuorumPlace(NamedTuple):
-    """Where the znodes of a node are. settings: what follows from it. listen: HOST:PORT where it serves them to others.
-    is_broker: False for a controller alone. seat: None where a node keeps them alone, or not at all.
+class QuorumPlan(NamedTuple):
+    """What a node does for the metadata quorum.
+
+    Attributes:
+        voters: All voters, in an order that is the same on every node.
+        server_id: This node's position among them, counted from 1, or None if it is not a voter.
+        listeners: The controller listeners that this node opens.
+        outgoing: The name and security protocol of the listener through which nodes connect to voters.
+        is_broker: False for a controller-only node.
+        settings: The broker settings that follow from the plan.
+        may_skip_listeners: The node can do without its controller listeners, because it is the only voter and only nodes on
+            the same machine could use them.
     """
 
+    voters: tuple[Voter, ...]
+    server_id: int | None
+    listeners: tuple[ListenerAddress, ...]
+    outgoing: tuple[str, str]
+    is_broker: bool
     settings: dict[str, str]
-    listen: str | None = None
-    is_broker: bool = True
-    seat: Seat | None = None
+    may_skip_listeners: bool = False
+
+    @property
+    def is_ensemble_member(self) -> bool:
+        return self.server_id is not None and len(self.voters) > 1
 
 
-def place_of(config: BrokerConfig, in_a_container: bool = False) -> QuorumPlace | None:
-    """None: the settings name no other node. Raises: ConfigError."""
+def place_of(
+    config: BrokerConfig, in_a_container: bool = False, is_local: IsLocal = lambda bound, host: None
+) -> QuorumPlan | None:
+    """Return the node's plan, or None if it has no part in a quorum. Raise ConfigError if the settings contradict."""
     if config.text("zookeeper.connect"):
         return None
     roles = config.listing("process.roles")
-    voters, mine = _quorum_of(config, roles)
+    listeners = controller_listeners_of(config)
+    if config.listing(VOTERS):
+        voters, own = _static_voters(config, roles)
+    else:
+        voters, own = _bootstrap_voters(config, roles, listeners, is_local)
     if not voters:
         return None
-    roles = roles or (["broker", "controller"] if mine in [each.id for each in voters] else ["broker"])
-    voters = sorted(voters)
-    if "controller" not in roles:
-        return QuorumPlace(_joining(config, voters))
-    number = next((number for number, each in enumerate(voters, 1) if each.id == mine), None)
-    is_alone = number is not None and len(voters) == 1
-    settings = {} if is_alone else _joining(config, voters)
-    listen = None if number is None else _own_address(config, voters[number - 1])
-    seat = None if number is None or is_alone else Seat(number, voters)
-    if "broker" not in roles:
-        return QuorumPlace(settings, listen, is_broker=False, seat=seat)
-    if is_alone and voters[0].host in LOOPBACK and not in_a_container:
-        return None  # brokers elsewhere could not come to it
-    replicas = str(min(MOST_REPLICAS, len(voters)))
-    for name in ("offsets.topic.replication.factor", "transaction.state.log.replication.factor"):
-        if not config.is_set(name):
-            settings[name] = replicas
-    return QuorumPlace(settings, listen, seat=seat)
+    # Some images set process.roles in a file of their own, so it can be missing from the variables.
+    if own is not None and roles and "controller" not in roles:
+        own = None
+    is_broker = not roles or "broker" in roles
+    outgoing = _outgoing_listener(config, listeners)
+    if own is None:
+        return QuorumPlan(voters, None, (), outgoing, is_broker, _client_settings(config, voters))
+    is_local_only = len(voters) == 1 and is_broker and own.host in LOOPBACK and not in_a_container
+    if is_local_only:
+        if not listeners:
+            return None
+        listeners = tuple(
+            each._replace(host=own.host) if _is_wildcard(each.host) else each for each in listeners
+        )
+    listeners = listeners or (ListenerAddress(outgoing[0], "", own.port, outgoing[1]),)
+    settings = _client_settings(config, voters) if len(voters) > 1 else {}
+    if is_broker and not is_local_only:
+        for name in ("offsets.topic.replication.factor", "transaction.state.log.replication.factor"):
+            if not config.is_set(name):
+                settings[name] = str(min(MAX_DEFAULT_REPLICAS, len(voters)))
+    return QuorumPlan(voters, voters.index(own) + 1, listeners, outgoing, is_broker, settings, is_local_only)
 
 
-def _quorum_of(config: BrokerConfig, roles: Sequence[str]) -> tuple[list[Voter], int]:
-    """The controllers, and which of them this node is (another number: none). Raises: ConfigError.
+def parse_voters(setting: str, text: str) -> tuple[Voter, ...]:
+    """Parse a list of ID@HOST:PORT, each with an optional :DIRECTORY_ID, and sort it by ID. Raise ConfigError."""
+    voters = []
+    for entry in list_of(text):
+        node_id, at, address = entry.partition("@")
+        if address.rpartition("]")[2].count(":") == 2:
+            address = address.rpartition(":")[0]
+        try:
+            if not at or not node_id.isdecimal():
+                raise ValueError
+            voters.append(Voter(int(node_id), *address_of(address)))
+        except ValueError:
+            raise ConfigError(
+                setting, text, f"{entry!r} is not ID@HOST:PORT, such as 0@kafka-0:9093"
+            ) from None
+    for what, values in (
+        ("ID", [each.id for each in voters]),
+        ("address", [_sort_key(each) for each in voters]),
+    ):
+        if len({*values}) < len(voters):
+            raise ConfigError(setting, text, f"two voters have the same {what}")
+    return tuple(sorted(voters))
 
-    Some images have process.roles in a file of their own, beside the variables: then there may be none here.
-    """
-    voters = _voters_of(config)
-    if not voters:
-        return _quorum_by_addresses(config, roles)
-    mine = config.integer("broker.id")
+
+def _static_voters(config: BrokerConfig, roles: Sequence[str]) -> tuple[tuple[Voter, ...], Voter | None]:
+    """Return the voters of controller.quorum.voters, and this node among them."""
+    text = config.value(VOTERS) or ""
+    voters = parse_voters(VOTERS, text)
     if not roles and not config.is_set("broker.id"):
         if len(voters) > 1:
-            raise ConfigError(VOTERS, config.value(VOTERS), "which of them is this one? give node.id")
-        return [], mine
-    if "controller" in roles and mine not in [each.id for each in voters]:
+            raise ConfigError(VOTERS, text, "this node does not know which voter it is; set node.id")
+        return (), None
+    node_id = config.integer("broker.id")
+    own = next((each for each in voters if each.id == node_id), None)
+    if own is None and "controller" in roles:
         known = ", ".join(str(each.id) for each in voters)
-        raise ConfigError(VOTERS, config.value(VOTERS), f"node.id is {mine}, and the voters are {known}")
-    return voters, mine
+        raise ConfigError(VOTERS, text, f"this controller has node.id={node_id}, but the voters are {known}")
+    return voters, own
 
 
-def _voters_of(config: BrokerConfig) -> list[Voter]:
-    """Raises: ConfigError."""
-    found = []
-    for each in config.listing("controller.quorum.voters"):
-        number, at, place = each.partition("@")
-        try:
-            if not at or not number.isdecimal():
-                raise ValueError
-            found.append(Voter(int(number), *address_of(place)))
-        except ValueError:
-            fix = f"{each!r} is not ID@HOST:PORT, such as 0@kafka-0:9093"
-            raise ConfigError(VOTERS, config.value(VOTERS), fix) from None
-    for kind, all_of_them in ("id", [each.id for each in found]), ("address", [each[1:] for each in found]):
-        if len({*all_of_them}) < len(found):
-            raise ConfigError(VOTERS, config.value(VOTERS), f"two voters have the same {kind}")
-    return found
-
-
-def _quorum_by_addresses(config: BrokerConfig, roles: Sequence[str]) -> tuple[list[Voter], int]:
-    """As Kafka 4 has it: addresses without numbers. A controller finds itself by the address that it tells the others.
-
-    Raises: ConfigError.
-    """
-    given = config.value(SERVERS)
+def _bootstrap_voters(
+    config: BrokerConfig, roles: Sequence[str], listeners: Sequence[ListenerAddress], is_local: IsLocal
+) -> tuple[tuple[Voter, ...], Voter | None]:
+    """Return the voters of controller.quorum.bootstrap.servers, and this node among them."""
+    text = config.value(SERVERS) or ""
     try:
-        addresses = addresses_of(given) if given else []
+        # Kafka allows a listener name before each address.
+        found = [Voter(None, *address_of(each.rpartition("://")[2])) for each in list_of(text, ",; \t")]
+        voters = tuple(sorted({_sort_key(each): each for each in found}.values(), key=_sort_key))
+        own = [] if roles == ["broker"] else _find_own(config, voters, listeners, is_local)
     except ValueError as error:
-        raise ConfigError(SERVERS, given, str(error)) from None
-    voters = [Voter(number, *address) for number, address in enumerate(sorted(addresses))]
-    if "controller" not in roles:
-        return voters if roles else [], -1
-    names = controller_names(config)
-    told = config.value("advertised.listeners")
-    own = [(each.host, each.port) for each in parse_listeners("", told) if each.name in names] if told else []
-    if not own and len(voters) > 1:
-        fix = "which of them is this one? give its address in advertised.listeners, as in CONTROLLER://kafka-0:9093"
-        raise ConfigError(SERVERS, config.value(SERVERS), fix)
-    return voters, next((each.id for each in voters if not own or (each.host, each.port) in own), -1)
+        raise ConfigError(SERVERS, text, str(error)) from None
+    if len(own) > 1:
+        fix = "list each controller once, and set its address in advertised.listeners, such as CONTROLLER://kafka-0:9093"
+        raise ConfigError(SERVERS, text, f"{own[0]} and {own[1]} both seem to be this node; {fix}")
+    return voters, next(iter(own), None)
 
 
-def _joining(config: BrokerConfig, voters: Sequence[Voter]) -> dict[str, str]:
+def _find_own(
+    config: BrokerConfig, voters: Sequence[Voter], listeners: Sequence[ListenerAddress], is_local: IsLocal
+) -> list[Voter]:
+    """Return the voters whose addresses lead to this node: by name if possible, and otherwise by resolving them."""
+    advertised = config.value("advertised.listeners")
+    published = parse_listeners("advertised.listeners", advertised) if advertised else ()
+    own = [*(each for each in published if each.name in controller_names(config)), *listeners]
+    exact = [voter for voter in voters if _sort_key(voter) in map(_sort_key, own)]
+    if exact:
+        return exact
+    candidates = [voter for voter in voters if not own or voter.port in (each.port for each in own)]
+    own_hosts = {_normalized(each.host) for each in published} - {_normalized(LOOPBACK[0])}
+    by_name = [voter for voter in candidates if _normalized(voter.host) in own_hosts]
+    bound = listeners[0].host if listeners else ""
+    return by_name or [voter for voter in candidates if is_local(bound, voter.host)]
+
+
+def _normalized(host: str) -> str:
+    host = host.lower().removesuffix(".")
+    return "127.0.0.1" if host in LOOPBACK else host
+
+
+def _sort_key(address: Voter | ListenerAddress) -> tuple[str, int]:
+    return _normalized(address.host), address.port
+
+
+def _is_wildcard(host: str) -> bool:
+    return host in ("", "0.0.0.0", "::")
+
+
+def _outgoing_listener(config: BrokerConfig, listeners: Sequence[ListenerAddress]) -> tuple[str, str]:
+    """Return the name and protocol of the first of controller.listener.names, which Kafka uses to reach voters."""
+    name = (config.listing("controller.listener.names") or ["CONTROLLER"])[0].upper()
+    if listeners and name not in (each.name for each in listeners):
+        name = listeners[0].name
+    return name, controller_protocol(config, name)
+
+
+def _client_settings(config: BrokerConfig, voters: Sequence[Voter]) -> dict[str, str]:
+    """Return the settings with which a broker keeps its metadata on the voters."""
     timeout_ms = config.integer("zookeeper.session.timeout.ms")
     if not config.is_set("zookeeper.session.timeout.ms"):
-        longest_ms = config.integer("broker.session.timeout.ms")
-        timeout_ms = max(longest_ms - ELECTION_MS, longest_ms // 2)
-    return {
-        "zookeeper.connect": ",".join(f"{bracketed(each.host)}:{each.port}" for each in voters),
-        "zookeeper.session.timeout.ms": str(timeout_ms),
-    }
-
-
-def _own_address(config: BrokerConfig, me: Voter) -> str:
-    """Where the controller would listen."""
-    names = controller_names(config)
-    for each in parse_listeners("listeners", config.value("listeners") or ""):
-        if each.name in names:
-            return f"{bracketed(each.host or '0.0.0.0')}:{each.port}"
-    return f"0.0.0.0:{me.port}"
+        limit_ms = config.integer("broker.session.timeout.ms")
+        timeout_ms = max(limit_ms - ELECTION_MS, limit_ms // 2)
+    return {"zookeeper.connect": ",".join(map(str, voters)), "zookeeper.session.timeout.ms": str(timeout_ms)}

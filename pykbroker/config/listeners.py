@@ -1,7 +1,7 @@
 """Listeners: NAME://HOST:PORT, and the security protocol that stands behind each name.
 
 A name's protocol is looked up in listener.security.protocol.map; a name that is itself a protocol needs no entry. The
-names in controller.listener.names (CONTROLLER, by custom) belong to a quorum that is not there and are dropped.
+names in controller.listener.names (CONTROLLER, by custom) serve the metadata quorum (kraft_quorum.py), not Kafka clients.
 """
 
 from __future__ import annotations

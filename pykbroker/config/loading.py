@@ -22,7 +22,7 @@ from pykbroker.config.broker import BROKER, LISTENER_PREFIX, BrokerConfig, base_
 from pykbroker.config.described import Source
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.given import by_kafkas_names, is_provided, value_of
-from pykbroker.config.listeners import ListenerAddress, parse_listeners
+from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, protocol_of
 from pykbroker.config.paths import DataPaths
 from pykbroker.config.refused_settings import refuse, refuse_protection, served_listeners
 from pykbroker.config.start_notes import Notes, collect, unasked
@@ -99,10 +99,11 @@ def load(
 
             values = place(values, merged.origins)
         config = checked(values, merged.origins)
-        notes = collect(values, merged.origins, skipped, unopened_of(config))
+        controllers = controller_listeners_of(config)
+        notes = collect(values, merged.origins, skipped, [each.name for each in controllers])
         warnings = (
             *notes.warnings,
-            *unasked(values, merged.origins, listeners_of(config)),
+            *unasked(values, merged.origins, (*listeners_of(config), *controllers)),
             *missing_authorizer_warnings(values),
         )
         notes = notes._replace(lines=(*notes.lines, *overruled(layers)), warnings=warnings)
@@ -385,11 +386,21 @@ def is_a_controller_alone(config: BrokerConfig) -> bool:
     return config.listing("process.roles") == ["controller"]
 
 
-def unopened_of(config: BrokerConfig) -> list[str]:
-    """The names in listeners that are a quorum's and are not opened."""
-    served = {listener.name for listener in listeners_of(config)}
+def controller_listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
+    """Return the controller listeners in `listeners`, each with its security protocol. Raise ConfigError."""
+    names = controller_names(config)
     listeners = parse_listeners("listeners", config.value("listeners") or "")
-    return [listener.name for listener in listeners if listener.name not in served]
+    return tuple(
+        each._replace(protocol=controller_protocol(config, each.name))
+        for each in listeners
+        if each.name in names
+    )
+
+
+def controller_protocol(config: BrokerConfig, listener: str) -> str:
+    """Return the security protocol of a controller listener, which is PLAINTEXT unless the settings name another."""
+    setting = "listener.security.protocol.map"
+    return protocol_of(listener, parse_protocol_map(setting, config.value(setting) or "")) or "PLAINTEXT"
 
 
 def controller_names(config: BrokerConfig) -> set[str]:

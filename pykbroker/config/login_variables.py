@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.written_lines import Line, meant
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import unquoted
+from pykbroker.text.words import list_of, unquoted
 
 JAAS = "sasl.jaas.config"
 MECHANISMS = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
@@ -37,13 +37,14 @@ SECTION = "KafkaServer"  # for all listeners; LISTENER.KafkaServer for one
 USERS, PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
 OWN_USER, OWN_PASSWORD = "KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"
 FORMER = {USERS: "KAFKA_BROKER_USER", PASSWORDS: "KAFKA_BROKER_PASSWORD"}
-TAKEN = {USERS, PASSWORDS, OWN_USER, OWN_PASSWORD, *FORMER.values()}
+CONTROLLER_USER, CONTROLLER_PASSWORD = "KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"
+TAKEN = {USERS, PASSWORDS, OWN_USER, OWN_PASSWORD, CONTROLLER_USER, CONTROLLER_PASSWORD, *FORMER.values()}
 """Variables that are no settings, and are not passed over."""
 
 
 def lines_of(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
     """Raises: ConfigError."""
-    found = of_users(given)
+    found = of_users(given) | of_controller_user(given)
     mounted = next(filter(files.is_file, MOUNTED), None)
     options = {name: given[name] for name in JAVA_OPTIONS if JAAS_OPTION in given.get(name, "")}
     if not options and mounted is not None:
@@ -83,6 +84,22 @@ def of_jaas_file(java_options: str, files: FileView) -> dict[str, tuple[str, str
         others = f", only {', '.join(sections)}" if sections else ""
         return {JAAS: (f"{UNREAD}{path}{UNREAD}it has no section {SECTION}{others}", "KAFKA_OPTS")}
     return found
+
+
+def of_controller_user(given: Mapping[str, str]) -> dict[str, tuple[str, str]]:
+    """Return the settings that make Bitnami's controller user the only PLAIN user of the controller listeners."""
+    user, password = (unquoted(given.get(name, "")) for name in (CONTROLLER_USER, CONTROLLER_PASSWORD))
+    if not user or not password:
+        return {}
+    from pykbroker.config.jaas import PLAIN_MODULE, quoted
+
+    jaas = f"{PLAIN_MODULE} required username={quoted(user)} password={quoted(password)} user_{user}={quoted(password)};"
+    names = given.get("KAFKA_CFG_CONTROLLER_LISTENER_NAMES") or given.get("KAFKA_CONTROLLER_LISTENER_NAMES")
+    settings = {}
+    for name in list_of(unquoted(names or "CONTROLLER").lower()):
+        settings[f"listener.name.{name}.plain.{JAAS}"] = jaas, CONTROLLER_USER
+        settings[f"listener.name.{name}.sasl.enabled.mechanisms"] = "PLAIN", CONTROLLER_USER
+    return settings
 
 
 def of_users(given: Mapping[str, str]) -> dict[str, tuple[str, str]]:

@@ -162,6 +162,45 @@ def resolved(host: str) -> tuple[socket.AddressFamily, str]:
     return family, str(address[0])
 
 
+def reaches_listener(bound_host: str, host: str) -> bool | None:
+    """Return whether a connection to `host` arrives at a socket of this machine that is bound to `bound_host`.
+
+    The result is None if `host` does not resolve.
+
+    Raises:
+        ValueError: The name stands for this machine and for others.
+    """
+    addresses = _addresses_of(host)
+    if not addresses:
+        return None
+    if bound_host not in ("", "0.0.0.0", "::"):
+        own = addresses & _addresses_of(bound_host)
+    else:
+        own = set(filter(_is_own_address, addresses))
+    # One machine can have an address of each family, and need not listen on both.
+    if {":" in each for each in own} & {":" in each for each in addresses - own}:
+        raise ValueError(
+            f"{host} resolves to this machine and to others; list the address of each controller"
+        )
+    return bool(own)
+
+
+def _addresses_of(host: str) -> set[str]:
+    try:
+        return {str(each[4][0]) for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
+    except (OSError, UnicodeError):
+        return set()
+
+
+def _is_own_address(address: str) -> bool:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return True
+
+
 class BoundSocket(ListeningSocket):
     """A listening TCP socket, non-blocking."""
 

@@ -1,13 +1,10 @@
-"""A transport for somebody who may wait, while whoever will have it later leaves the waiting to a poller."""
+"""Waiting in a task for a socket that a poller watches."""
 
 from __future__ import annotations
 
 import trio
 
 from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Buffer, Transport
-
-RECEIVE_BYTES = 64 * 1024
 
 
 class Readiness:
@@ -29,37 +26,3 @@ class Readiness:
 
     def leave(self) -> None:
         self._poller.remove(self._number)
-
-
-class PolledStream(trio.abc.Stream):
-    """`leave` gives the transport back to who has made this."""
-
-    def __init__(self, transport: Transport, poller: Poller) -> None:
-        self._transport = transport
-        self._readiness = Readiness(poller, transport.fileno())
-
-    async def send_all(self, data: Buffer) -> None:
-        await trio.lowlevel.checkpoint()
-        left = memoryview(data)
-        while left:
-            sent = self._transport.send([left], len(left))
-            left = left[sent:]
-            if not sent:
-                await self._readiness.wait()
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await trio.lowlevel.checkpoint()
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        await trio.lowlevel.checkpoint()
-        while (data := self._transport.receive(max_bytes or RECEIVE_BYTES)) is None:
-            await self._readiness.wait()
-        return data
-
-    def leave(self) -> None:
-        self._readiness.leave()
-
-    async def aclose(self) -> None:
-        self.leave()
-        self._transport.close()
-        await trio.lowlevel.checkpoint()

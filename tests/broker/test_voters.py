@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import socket
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.errors import ExitCode
+from pykbroker.machine import dev_certificates
 from pykbroker_conformance.harness.process import free_port
 from tests.broker.client import Client
 from tests.broker.process import Serve, eventually
@@ -16,12 +21,39 @@ from tests.broker.test_cluster import produced
 ROLES = {1: "broker,controller", 2: "broker,controller", 3: "controller"}
 
 
-def nodes_in(work_dir: Path) -> dict[int, Serve]:
-    ports = {number: free_port() for number in ROLES}
+class Node(Serve):
+    controller_port: int
+
+
+def secured(work_dir: Path) -> dict[str, str]:
+    """Return settings for a controller listener with SASL_SSL, and an authorizer."""
+    tls = dev_certificates.make(str(work_dir / "tls"))
+    return {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL",
+        "ssl.keystore.location": tls.broker,
+        "ssl.truststore.location": tls.ca,
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.controller.plain.sasl.jaas.config": f'{PLAIN_MODULE} required username="n" password="p" user_n="p";',
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:n;User:ANONYMOUS",
+    }
+
+
+def responds_without_authentication(node: Node) -> bool:
+    with socket.create_connection(("127.0.0.1", node.controller_port)) as connection:
+        connection.sendall(b"ruok")
+        with suppress(ConnectionError):
+            return connection.recv(4) == b"imok"
+    return False
+
+
+def nodes_in(work_dir: Path, roles_by_id: Mapping[int, str] = ROLES, **more: str) -> dict[int, Node]:
+    ports = {number: free_port() for number, roles in roles_by_id.items() if "controller" in roles}
     voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in ports.items())
     found = {}
-    for number, roles in ROLES.items():
-        listeners = [f"CONTROLLER://127.0.0.1:{ports[number]}"]
+    for number, roles in roles_by_id.items():
+        listeners = [f"CONTROLLER://127.0.0.1:{ports[number]}"] if number in ports else []
         if roles != "controller":
             listeners.append(f"PLAINTEXT://127.0.0.1:{free_port()}")
         settings = {
@@ -32,14 +64,16 @@ def nodes_in(work_dir: Path) -> dict[int, Serve]:
             "listeners": ",".join(listeners),
             "log.dirs": str(work_dir / str(number) / "log"),
             "broker.session.timeout.ms": "3000",
+            **more,
         }
-        found[number] = Serve(work_dir / str(number), settings=settings, default_options=False)
+        found[number] = Node(work_dir / str(number), settings=settings, default_options=False)
+        found[number].controller_port = ports.get(number, 0)
     return found
 
 
 @pytest.mark.slow
-def test_a_cluster_goes_on_without_its_first_node_and_takes_it_back(tmp_path: Path) -> None:
-    nodes = nodes_in(tmp_path)
+def test_secured_cluster_survives_the_loss_of_each_kind_of_node(tmp_path: Path) -> None:
+    nodes = nodes_in(tmp_path, **secured(tmp_path))
     try:
         with ThreadPoolExecutor() as threads:
             list(threads.map(Serve.start, nodes.values()))  # none is ready before all are there
@@ -50,6 +84,7 @@ def test_a_cluster_goes_on_without_its_first_node_and_takes_it_back(tmp_path: Pa
                 return client.create(topic, replicas=replicas) == 0
 
         eventually(lambda: create("before", replicas=2), 60)
+        assert not any(map(responds_without_authentication, nodes.values()))
         nodes[1].kill()
         eventually(lambda: create("after"), 60)
         eventually(lambda: produced(brokers[1:], "before"), 60)
@@ -61,7 +96,24 @@ def test_a_cluster_goes_on_without_its_first_node_and_takes_it_back(tmp_path: Pa
             node.kill()
 
 
-def test_damaged_metadata_of_one_node_names_what_helps(tmp_path: Path) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize(("roles", "is_secured"), [("controller", True), ("broker,controller", False)])
+def test_broker_joins_a_single_voter(tmp_path: Path, roles: str, is_secured: bool) -> None:
+    voter, broker = nodes_in(
+        tmp_path, {1: roles, 2: "broker"}, **secured(tmp_path) if is_secured else {}
+    ).values()
+    try:
+        voter.start()
+        broker.start()
+        with Client(broker.address) as client:
+            eventually(lambda: client.create("t", replicas=len(roles.split(","))) == 0, 60)
+        assert responds_without_authentication(voter) != is_secured
+    finally:
+        broker.kill()
+        voter.kill()
+
+
+def test_error_about_damaged_metadata_names_the_fix(tmp_path: Path) -> None:
     node = nodes_in(tmp_path)[1]
     znodes = tmp_path / "1" / "log.zk"
     (znodes / "version-2").mkdir(parents=True)
@@ -69,4 +121,4 @@ def test_damaged_metadata_of_one_node_names_what_helps(tmp_path: Path) -> None:
     with open(node.launch()) as ready:
         assert not ready.readline()
     assert node.wait() == ExitCode.DATAERR
-    assert f"move {znodes} away, and this controller gets everything from the others" in node.err
+    assert f"move {znodes} away, and this node copies the metadata from the other voters" in node.err

@@ -1,19 +1,26 @@
-"""Settings of several KRaft nodes lead to one cluster, or say what is missing."""
+"""KRaft settings for several nodes lead to one cluster, or to an error that says what is missing."""
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from pykbroker.config.kraft_quorum import QuorumPlace, place_of
-from pykbroker.config.loading import load
+from pykbroker.cli.quorum_plan import plan_metadata_ports
+from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, place_of
+from pykbroker.config.loading import LoadedSettings, load
+from pykbroker.config.metadata_exposure import exposure_warnings
 from pykbroker.errors import ConfigError
+from pykbroker.machine import network
 
 VOTERS = "1@kafka-1:9093,0@kafka-0:9093,2@kafka-2:9093"
+ALL = "kafka-0:9093,kafka-1:9093,kafka-2:9093"
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
 
-def place(
+def settings(
     node: int, roles: str = "broker,controller", voters: str = VOTERS, **more: str
-) -> QuorumPlace | None:
+) -> LoadedSettings:
     listeners = "CONTROLLER://:9193" if roles == "controller" else "PLAINTEXT://:9092,CONTROLLER://:9193"
     given = {
         "node.id": str(node),
@@ -22,21 +29,32 @@ def place(
         "controller.listener.names": "CONTROLLER",
         "controller.quorum.voters": voters,
     } | more
-    return place_of(load(sets=[f"{name}={value}" for name, value in given.items() if value]).config)
+    return load(sets=[f"{name}={value}" for name, value in given.items() if value])
 
 
-ALL = "kafka-0:9093,kafka-1:9093,kafka-2:9093"
+def plan(
+    node: int, roles: str = "broker,controller", voters: str = VOTERS, own_host: str = "", **more: str
+) -> QuorumPlan:
+    """Plan on a machine to which only the name `own_host` resolves."""
+    found = place_of(
+        settings(node, roles, voters, **more).config, False, lambda bound, host: host == own_host
+    )
+    assert found is not None
+    return found
 
 
-def test_each_voter_has_a_seat_and_knows_all() -> None:
-    for node in range(3):
-        found = place(node)
-        assert found is not None
-        assert found.seat is not None
-        assert found.seat.number == node + 1
-        assert [each.host for each in found.seat.voters] == ["kafka-0", "kafka-1", "kafka-2"]
-        assert (found.listen, found.settings["zookeeper.connect"]) == ("0.0.0.0:9193", ALL)
-        assert found.settings["offsets.topic.replication.factor"] == "3"
+def listeners(found: QuorumPlan) -> list[str]:
+    return [f"{each} {each.protocol}" for each in found.listeners]
+
+
+@pytest.mark.parametrize("voters", [VOTERS, VOTERS.replace(":9093", ":9093:JEXY6aqzQY-32P5TStzaFg")])
+@pytest.mark.parametrize("node", range(3))
+def test_each_voter_knows_its_position_among_all(node: int, voters: str) -> None:
+    found = plan(node, voters=voters)
+    assert (found.server_id, found.is_ensemble_member) == (node + 1, True)
+    assert [each.id for each in found.voters] == [0, 1, 2]
+    assert (listeners(found), found.settings["zookeeper.connect"]) == (["CONTROLLER://:9193 PLAINTEXT"], ALL)
+    assert found.settings["offsets.topic.replication.factor"] == "3"
 
 
 @pytest.mark.parametrize(
@@ -47,93 +65,130 @@ def test_each_voter_has_a_seat_and_knows_all() -> None:
         ({"zookeeper.session.timeout.ms": "7000"}, "7000"),
     ],
 )
-def test_a_session_ends_in_time_also_after_an_election(given: dict[str, str], timeout_ms: str) -> None:
-    found = place(0, **given)
-    assert found is not None
-    assert found.settings["zookeeper.session.timeout.ms"] == timeout_ms
+def test_session_timeout_leaves_time_for_an_election(given: dict[str, str], timeout_ms: str) -> None:
+    assert plan(0, **given).settings["zookeeper.session.timeout.ms"] == timeout_ms
 
 
-def test_a_broker_beside_controllers_joins_them() -> None:
-    found = place(7, "broker")
-    assert found is not None
-    assert found.settings["zookeeper.connect"] == ALL
-    assert found.is_broker
-    assert found.seat is None
+def test_broker_only_node_connects_to_the_voters() -> None:
+    found = plan(7, "broker", **{"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL"})
+    assert (found.settings["zookeeper.connect"], found.outgoing) == (ALL, ("CONTROLLER", "SASL_SSL"))
+    assert (found.is_broker, found.server_id, found.listeners) == (True, None, ())
 
 
-def test_controllers_alone() -> None:
-    first, second = place(0, "controller"), place(2, "controller")
-    assert first is not None
-    assert second is not None
-    for each in (first, second):
-        assert (each.is_broker, each.listen) == (False, "0.0.0.0:9193")
-        assert each.seat is not None
-
-
-def test_a_controller_may_be_given_the_settings_of_the_brokers() -> None:
-    """One environment for all services, as Kafka's own example of separate controllers has it."""
+def test_controller_only_node_may_have_the_settings_of_the_brokers() -> None:
+    """Kafka's own example of separate controllers uses one environment for all services."""
     shared = {"inter.broker.listener.name": "PLAINTEXT", "advertised.listeners": "PLAINTEXT://kafka-1:9092"}
-    found = place(0, "controller", **shared)
-    assert found is not None
-    assert not found.is_broker
+    found = plan(2, "controller", **shared)
+    assert (found.is_broker, found.server_id) == (False, 3)
 
 
-@pytest.mark.parametrize(("node", "listen"), [(0, "0.0.0.0:9193"), (1, "0.0.0.0:9193"), (7, None)])
-def test_the_voters_tell_the_roles_that_an_image_keeps_for_itself(node: int, listen: str | None) -> None:
-    found = place(node, roles="")
-    assert found is not None
-    assert (found.is_broker, found.listen) == (True, listen)
-    assert found.settings["zookeeper.connect"] == ALL
+@pytest.mark.parametrize(("node", "server_id"), [(0, 1), (1, 2), (7, None)])
+def test_roles_follow_from_the_voters_if_they_are_not_set(node: int, server_id: int | None) -> None:
+    found = plan(node, roles="")
+    assert (found.is_broker, found.server_id, found.settings["zookeeper.connect"]) == (True, server_id, ALL)
 
 
-def test_a_node_alone_needs_nobody() -> None:
-    assert place(1, voters="1@localhost:9093") is None
+def test_all_controller_listeners_are_opened_and_the_first_is_used_for_peers() -> None:
+    more = {
+        "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093,SECURE://:9094",
+        "controller.listener.names": "SECURE,CONTROLLER",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURE:SSL",
+    }
+    found = plan(0, **more)
+    assert listeners(found) == ["CONTROLLER://:9093 PLAINTEXT", "SECURE://:9094 SSL"]
+    assert found.outgoing == ("SECURE", "SSL")
 
 
-def test_one_controller_serves_the_brokers_that_it_does_not_know() -> None:
-    alone, joining = place(1, voters="1@kafka-1:9093"), place(2, "broker", voters="1@kafka-1:9093")
-    assert alone is not None
-    assert joining is not None
-    assert (alone.listen, alone.seat) == ("0.0.0.0:9193", None)
-    assert joining.settings["zookeeper.connect"] == "kafka-1:9093"
+def test_only_voter_at_a_loopback_address_listens_on_loopback() -> None:
+    found = plan(1, voters="1@localhost:9093")
+    assert (listeners(found), found.may_skip_listeners) == (["CONTROLLER://localhost:9193 PLAINTEXT"], True)
+    assert found.settings == {}
+    assert place_of(settings(1, voters="1@localhost:9093", listeners="PLAINTEXT://:9092").config) is None
 
 
-@pytest.mark.parametrize("roles", ["broker,controller", "controller"])
-def test_controllers_that_are_named_by_address_alone(roles: str) -> None:
-    """As Kafka 4 has it."""
-    servers = {"controller.quorum.bootstrap.servers": "kafka-2:9093,kafka-1:9093"}
-    first, second = (
-        place(
-            0,
-            roles,
-            "",
-            **servers,
-            **{"advertised.listeners": f"PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093"},
+def test_only_voter_serves_its_embedded_store() -> None:
+    voter, broker = plan(1, voters="1@kafka-1:9093"), plan(2, "broker", voters="1@kafka-1:9093")
+    assert (listeners(voter), voter.is_ensemble_member) == (["CONTROLLER://:9193 PLAINTEXT"], False)
+    assert "zookeeper.connect" not in voter.settings
+    assert broker.settings["zookeeper.connect"] == "kafka-1:9093"
+
+
+@pytest.mark.parametrize("roles", ["broker,controller", "controller", ""])
+@pytest.mark.parametrize(
+    ("own_host", "more"),
+    [
+        ("", {"advertised.listeners": "PLAINTEXT://public:9092,CONTROLLER://kafka-1:9093"}),
+        ("", {"advertised.listeners": "PLAINTEXT://public:9092,CONTROLLER://KAFKA-1.:9093"}),
+        ("", {"advertised.listeners": "PLAINTEXT://kafka-1:9092"}),
+        ("", {"listeners": "PLAINTEXT://:9092,CONTROLLER://kafka-1:9093"}),
+        ("kafka-1", {}),
+        ("kafka-1", {"advertised.listeners": "PLAINTEXT://localhost:9092,CONTROLLER://10.0.0.7:9093"}),
+    ],
+)
+def test_controller_finds_itself_among_the_bootstrap_servers(
+    roles: str, own_host: str, more: dict[str, str]
+) -> None:
+    given = {
+        SERVERS: "kafka-2:9093,CONTROLLER://kafka-1:9093,kafka-0:9093",
+        "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
+    }
+    found = plan(5, roles, "", own_host, **given | more)
+    assert (found.server_id, found.settings["zookeeper.connect"]) == (2, ALL)
+
+
+def test_spellings_of_loopback_give_the_same_order() -> None:
+    for servers in (
+        "localhost:9193,127.0.0.1:9293",
+        "127.0.0.1:9193,localhost:9293",
+        "[::1]:9193,localhost:9293",
+    ):
+        assert (
+            plan(
+                5,
+                voters="",
+                **{SERVERS: servers, "listeners": "PLAINTEXT://:9092,CONTROLLER://localhost:9193"},
+            ).server_id
+            == 1
         )
-        for host in ("kafka-1", "kafka-2")
-    )
-    broker = place(9, "broker", "", **servers)
-    assert first is not None
-    assert second is not None
-    assert broker is not None
-    assert first.seat is not None
-    assert second.seat is not None
-    assert (first.seat.number, second.seat.number) == (1, 2)
-    for each in (first, second, broker):
-        assert each.settings["zookeeper.connect"] == "kafka-1:9093,kafka-2:9093"
 
 
-def test_one_controller_and_one_broker_of_this_machine() -> None:
-    """The files that come with Kafka 4."""
-    servers = {"controller.quorum.bootstrap.servers": "localhost:9093"}
-    controller = place(
-        1, "controller", "", **servers, **{"advertised.listeners": "CONTROLLER://localhost:9093"}
-    )
-    broker = place(2, "broker", "", **servers)
-    assert controller is not None
-    assert broker is not None
-    assert (controller.listen, controller.is_broker) == ("0.0.0.0:9193", False)
-    assert broker.settings["zookeeper.connect"] == "localhost:9093"
+@pytest.mark.parametrize("servers", ["kafka-1:9193", "localhost:9093"])
+def test_controller_that_is_not_a_bootstrap_server_joins_and_never_runs_alone(servers: str) -> None:
+    found = plan(2, voters="", own_host="localhost", **{SERVERS: servers})
+    assert (found.server_id, found.listeners, found.settings["zookeeper.connect"]) == (None, (), servers)
+
+
+def test_initial_controllers_of_a_formatted_directory_are_the_voters(tmp_path: Path) -> None:
+    (tmp_path / INITIAL_CONTROLLERS_FILE).write_text(VOTERS.replace(":9093", ":9093:JEXY6aqzQY-32P5TStzaFg"))
+    loaded = settings(1, voters="", **{SERVERS: "127.0.0.1:9193", "log.dirs": str(tmp_path)})
+    found, _ = plan_metadata_ports(loaded.config, loaded.paths, None)
+    assert (found.server_id, found.settings["zookeeper.connect"]) == (2, ALL)
+
+
+@pytest.mark.parametrize(
+    ("bound", "addresses", "expected"),
+    [
+        ("", ["127.0.0.1"], True),
+        ("", ["127.0.0.1", "2001:db8::1"], True),
+        ("", ["192.0.2.1"], False),
+        ("127.0.0.2", ["127.0.0.1"], False),
+        ("", [], None),
+    ],
+)
+def test_host_names_are_compared_by_address(
+    monkeypatch: pytest.MonkeyPatch, bound: str, addresses: list[str], expected: bool | None
+) -> None:
+    monkeypatch.setattr(network, "_addresses_of", lambda host: set(addresses) if host == "name" else {host})
+    monkeypatch.setattr(network, "_is_own_address", lambda address: address.startswith("127."))
+    assert network.reaches_listener(bound, "name") is expected
+
+
+def test_name_that_stands_for_several_machines_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A headless service of Kubernetes would otherwise make each pod a cluster of its own."""
+    monkeypatch.setattr(network, "_addresses_of", lambda host: {"127.0.0.1", "192.0.2.1"})
+    monkeypatch.setattr(network, "_is_own_address", lambda address: address.startswith("127."))
+    with pytest.raises(ConfigError, match="resolves to this machine and to others"):
+        place_of(settings(1, voters="", **{SERVERS: "kafka:9193"}).config, True, network.reaches_listener)
 
 
 @pytest.mark.parametrize(
@@ -141,12 +196,51 @@ def test_one_controller_and_one_broker_of_this_machine() -> None:
     [
         (9, VOTERS, {}),
         (0, "0@kafka-0:9093,2@kafka-1:9093,2@kafka-2:9093", {}),
-        (0, "0@kafka-0:9093,1@kafka-1:9093,2@kafka-1:9093", {}),
+        (0, "0@kafka-0:9093,1@kafka-1:9093,2@KAFKA-1:9093", {}),
         (0, "kafka-0:9093,kafka-1:9093", {}),
-        (-1, VOTERS, {"process.roles": ""}),  # which of them it is
-        (0, "", {"controller.quorum.bootstrap.servers": "kafka-0:9093,kafka-1:9093"}),
+        (-1, VOTERS, {"process.roles": ""}),
+        (0, "", {SERVERS: "kafka-0"}),
     ],
 )
-def test_what_does_not_say_who_is_who(node: int, voters: str, more: dict[str, str]) -> None:
+def test_contradictory_settings_are_rejected(node: int, voters: str, more: dict[str, str]) -> None:
     with pytest.raises(ConfigError, match=r"controller\.quorum"):
-        place(node, voters=voters, **more)
+        plan(node, voters=voters, **more)
+
+
+SSL_CONTROLLER = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"}
+
+
+@pytest.mark.parametrize(
+    ("more", "expected"),
+    [
+        ({}, None),
+        (AUTHORIZER, "is PLAINTEXT"),
+        ({"listener.security.protocol.map": "PLAINTEXT:SSL"}, "is PLAINTEXT"),
+        ({"sasl.mechanism.controller.protocol": "PLAIN"}, "is PLAINTEXT"),
+        ({"listener.name.controller.ssl.client.auth": "required"}, "is PLAINTEXT"),
+        (SSL_CONTROLLER, "does not require a client certificate"),
+        (
+            SSL_CONTROLLER | AUTHORIZER | {"super.users": "User:ANONYMOUS"},
+            "does not require a client certificate",
+        ),
+        (SSL_CONTROLLER | AUTHORIZER, None),
+        (SSL_CONTROLLER | {"ssl.client.auth": "required"}, None),
+    ],
+)
+def test_one_warning_says_that_a_controller_listener_exposes_a_secured_cluster(
+    more: dict[str, str], expected: str | None
+) -> None:
+    warnings = list(exposure_warnings(settings(0, **more).config, plan(0, **more).listeners, None))
+    assert [str(expected) in each and "SCRAM credentials and ACLs" in each for each in warnings] == [
+        True
+    ] * bool(expected)
+
+
+def test_zookeeper_listen_in_a_secured_broker_gets_a_warning() -> None:
+    assert not list(exposure_warnings(load().config, (), "127.0.0.1:2181"))
+    (warning,) = exposure_warnings(settings(0, **AUTHORIZER).config, (), "127.0.0.1:2181")
+    assert warning.startswith("--zookeeper-listen 127.0.0.1:2181 has no authentication")
+
+
+def test_ssl_client_auth_for_the_controller_listener_is_not_reported_as_unused() -> None:
+    assert not settings(0, **SSL_CONTROLLER, **{"ssl.client.auth": "required"}).notes.warnings

@@ -1,49 +1,79 @@
-"""Brokers that keep the znodes together, each on a host of its own, in the memory world.
+"""Nodes that are both brokers and voters, each on its own host in the memory world.
 
-They are nodes as three `pykbroker serve` with the same `controller.quorum.voters` are: each has a broker and a member of the
-ensemble, which die, stand still and are cut off together.
+A node's broker and voter are killed, paused and partitioned together, as they are in `pykbroker serve`.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import wraps
+from typing import Any
 
 import trio
 
 from pykbroker.broker import Broker
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.kraft_quorum import place_of
-from pykbroker.server.cluster.voting import VotingStore
+from pykbroker.server.cluster.voter import QuorumVoter, VoterStore
 from pykbroker.testing.world import MemoryWorld
-from tests.world.cluster import Cluster
+from tests.world.cluster import KEEPS_ALL, Cluster
+from tests.world.in_memory import NO_SETTINGS, in_world
 from zk.database import Database
 
-VOTERS = ",".join(f"{each}@b{each}:9093" for each in range(3))
+
+def voters(*ids: int, port: int = 9093) -> dict[str, str]:
+    return {"controller.quorum.voters": ",".join(f"{each}@b{each}:{port}" for each in ids)}
 
 
 class VotingCluster(Cluster):
-    """There is no server for the znodes that could be started, killed or cut off by itself."""
+    """A cluster without a separate metadata server.
+
+    Attributes:
+        overrides: Settings that replace the defaults of all nodes from their next start on. `{id}` stands for the node's ID.
+        node_overrides: The same for single nodes, by ID.
+    """
+
+    def __init__(self, world: MemoryWorld, nursery: trio.Nursery, **settings: str) -> None:
+        super().__init__(world, nursery, **settings)
+        self.overrides: dict[str, str] = {}
+        self.node_overrides: dict[int, dict[str, str]] = {}
 
     def new_broker(self, broker_id: int) -> Broker:
         name = f"b{broker_id}"
         given = {key: value for key, value in self.settings.items() if not key.startswith("zookeeper.")} | {
             "broker.id": str(broker_id),
             "process.roles": "broker,controller",
-            "controller.quorum.voters": VOTERS,
+            **voters(0, 1, 2),
             "listeners": f"PLAINTEXT://{name}:9092",
         }
-        place = place_of(BrokerConfig(given))
-        assert place is not None
-        config = BrokerConfig(given | place.settings)
-        world = self.world.host(name).world
-        return Broker(config, self.paths, world, zookeeper_listen=place.listen, seat=place.seat)
+        given |= self.overrides | self.node_overrides.get(broker_id, {})
+        given = {key: value.replace("{id}", str(broker_id)) for key, value in given.items()}
+        plan = place_of(BrokerConfig(given))
+        assert plan is not None
+        return Broker(
+            BrokerConfig(given | plan.settings), self.paths, self.world.host(name).world, quorum=plan
+        )
+
+    def voter(self, broker_id: int) -> QuorumVoter:
+        store = self.alive[broker_id].znodes
+        assert isinstance(store, VoterStore)
+        return store.voter
+
+    @property
+    def quorum_leader(self) -> int | None:
+        peers = {
+            each: self.voter(each).peer
+            for each in self.alive
+            if isinstance(self.alive[each].znodes, VoterStore)
+        }
+        return next((each for each, peer in peers.items() if peer is not None and peer.is_leader), None)
 
     @property
     def znodes(self) -> Database:
         """As the member knows them that has the latest ones; while none runs, as the last one knew them."""
         found = [each.znodes for each in self.alive.values()]
-        replicas = [each._voting._replica for each in found if isinstance(each, VotingStore)]
+        replicas = [each.voter.replica for each in found if isinstance(each, VoterStore)]
         if replicas:
             latest = max(replicas, key=lambda each: (each.current_epoch, each.last_zxid))
             self._database = latest.database
@@ -52,6 +82,27 @@ class VotingCluster(Cluster):
     def cut_off(self, broker_id: int) -> None:
         for other in self.others(broker_id):
             self.cut(broker_id, other)
+
+
+def with_nodes(
+    overrides: Mapping[str, str] = NO_SETTINGS, start: Sequence[int] = (0, 1, 2)
+) -> Callable[..., Any]:
+    """Run a test with a `VotingCluster` as its first argument, after starting the nodes in `start`."""
+
+    def decorate(test: Callable[..., Awaitable[None]]) -> Any:
+        @wraps(test)
+        async def run(world: MemoryWorld, **given: Any) -> None:
+            async with trio.open_nursery() as nursery:
+                nodes = VotingCluster(world, nursery, **KEEPS_ALL, **{"min.insync.replicas": "2"})
+                nodes.overrides.update(overrides)
+                await nodes.start(*start)
+                await test(nodes, **given)
+                nodes.check_offsets()
+                nursery.cancel_scope.cancel()
+
+        return in_world(delay_s=0.001, within_s=600)(run)
+
+    return decorate
 
 
 @asynccontextmanager

@@ -1,7 +1,7 @@
-"""What the decisions of an ensemble (leading.py, following.py) want done, in the order in which it is to be done.
+"""The actions that the ZAB state machines (leader.py, follower.py) request, and that term.py performs in order.
 
-The order is what makes them right: nothing behind a Promise, an Adopt, a Truncate or a Restore may happen before the disk
-has it. So a promise that a power cut takes back has never been given.
+Safety depends on that order: nothing that follows one of `DURABLE_EFFECTS` may happen before the disk has it. So a peer
+never learns of an accepted epoch that a power cut can take back.
 """
 
 from __future__ import annotations
@@ -14,139 +14,146 @@ from zk.ensemble.packets import Request
 from zk.transactions import Txn
 
 if TYPE_CHECKING:
-    from zk.ensemble.leading import Learner
+    from zk.ensemble.leader import LearnerHandler
 
 
 class Send(NamedTuple):
-    """data: or what makes it, in a thread. to: the follower, for a leader."""
+    """Send bytes to a follower, or to the leader if `to` is None. A callable produces the bytes in a worker thread."""
 
     data: bytes | Callable[[], bytes]
-    to: Learner | None = None
+    to: LearnerHandler | None = None
 
 
-class Promise(NamedTuple):
-    """Note durably that no leader of an earlier epoch will be followed. (acceptedEpoch)"""
+class AcceptEpoch(NamedTuple):
+    """Record durably that this server follows no leader of an earlier epoch (acceptedEpoch)."""
 
     epoch: int
 
 
-class Adopt(NamedTuple):
-    """Make durable what is logged, and then that this history is that of the epoch's leader. (currentEpoch)"""
+class AdoptEpoch(NamedTuple):
+    """Flush the log, and then record durably that it holds the history of this epoch's leader (currentEpoch)."""
 
     epoch: int
 
 
 class Truncate(NamedTuple):
-    """Forget the transactions behind this one: nobody was told of them."""
+    """Remove the transactions after `zxid`, which were never committed."""
 
     zxid: int
 
 
-class Restore(NamedTuple):
-    """Replace everything by this snapshot."""
+class InstallSnapshot(NamedTuple):
+    """Replace all local data with the leader's snapshot."""
 
     zxid: int
     snapshot: bytes
 
 
-class Log(NamedTuple):
-    """Append to the log; when the disk has it, `synced` is to be called."""
+class Append(NamedTuple):
+    """Append a transaction to the log. The caller reports the flush with `flushed`."""
 
     txn: Txn
 
 
 class Commit(NamedTuple):
-    """A majority has everything up to here: clients may hear of it."""
+    """Make everything up to `zxid` visible to clients: a quorum has it."""
 
     zxid: int
 
 
+class VerifyDigest(NamedTuple):
+    """Check that the local tree has the leader's digest."""
+
+    digest: int
+
+
 class Serve(NamedTuple):
-    """Clients may come."""
+    """Start serving clients."""
 
     epoch: int
 
 
-class Write(NamedTuple):
-    """Write a transaction that changes nothing, as a proof of who has it."""
+class ProposeNoop(NamedTuple):
+    """Propose a transaction that changes nothing, so that every server has something to acknowledge."""
 
 
-class Admit(NamedTuple):
-    """This server is no newcomer any more: note that durably, at any time. (memberSince)"""
+class BecomeMember(NamedTuple):
+    """Record that this server is no longer provisional (memberSince). Later effects need not wait for the disk."""
 
     epoch: int
 
 
-class Drop(NamedTuple):
-    """End the connection of this follower."""
+class Disconnect(NamedTuple):
+    """Close the connection to a follower."""
 
-    learner: Learner
+    learner: LearnerHandler
     reason: str
 
 
 class Resign(NamedTuple):
-    """Stop leading, and look for a leader."""
+    """Stop leading and start an election."""
 
     reason: str
 
 
-class Ask(NamedTuple):
-    """A client of a follower wants something written."""
+class ProcessRequest(NamedTuple):
+    """Process a write that a follower forwarded for its client."""
 
-    learner: Learner
+    learner: LearnerHandler
     request: Request
-    who: tuple[Identity, ...]
+    auth_info: tuple[Identity, ...]
 
 
-class Touch(NamedTuple):
-    """Clients of a follower gave signs of life: (session id, timeout in ms)."""
+class TouchSessions(NamedTuple):
+    """Extend the sessions that were active on a follower, given as (session ID, timeout in ms)."""
 
     sessions: list[tuple[int, int]]
 
 
 class Revalidate(NamedTuple):
-    """A client has come to this follower with a session that it had before."""
+    """Tell a follower whether the session that a client wants to resume there is still valid."""
 
-    learner: Learner
+    learner: LearnerHandler
     session_id: int
 
 
 class Pong(NamedTuple):
-    """Answer the leader's ping with the sessions that gave signs of life since the last one."""
+    """Reply to the leader's ping with the sessions that were active since the previous one."""
 
-    zxid: int
+    ping_id: int
 
 
-class Validated(NamedTuple):
-    """The leader's answer about a session."""
+class Revalidated(NamedTuple):
+    """Resume or reject a client's session, as the leader decided."""
 
     session_id: int
     is_valid: bool
 
 
 class SyncDone(NamedTuple):
-    """What the leader had committed when the oldest waiting sync of a client reached it is here."""
+    """Complete the oldest pending `sync` request of this server's clients."""
 
 
 Effect = (
     Send
-    | Promise
-    | Adopt
+    | AcceptEpoch
+    | AdoptEpoch
     | Truncate
-    | Restore
-    | Log
+    | InstallSnapshot
+    | Append
     | Commit
+    | VerifyDigest
     | Serve
-    | Write
-    | Admit
-    | Drop
+    | ProposeNoop
+    | BecomeMember
+    | Disconnect
     | Resign
-    | Ask
-    | Touch
+    | ProcessRequest
+    | TouchSessions
     | Revalidate
     | Pong
-    | Validated
+    | Revalidated
     | SyncDone
 )
 
-WAITS_FOR_THE_DISK = Promise, Adopt, Truncate, Restore
+DURABLE_EFFECTS = AcceptEpoch, AdoptEpoch, Truncate, InstallSnapshot

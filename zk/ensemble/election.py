@@ -1,169 +1,188 @@
-"""Who leads: ZooKeeper's fast leader election, as one server takes part in it, without IO. Messages and the time go in.
+"""ZooKeeper's fast leader election for one server, without I/O (FastLeaderElection).
 
-Everybody votes for the server with the latest history that it has heard of: the highest current epoch, then the highest
-zxid, then the highest number. It tells all others whenever its vote changes, and adopts a better one at once, so that all
-votes soon agree. When enough servers (quorum.py) have the same vote, a server waits for FINALIZE_S whether a better one
-comes, and decides.
+Each server votes for the latest history that it knows of: the highest current epoch, then the highest zxid, then the highest
+server ID. It broadcasts every change of its vote and adopts a better vote at once, so the votes converge. When a quorum has
+the same vote, a server waits `FINALIZE_S` for a better one and then decides.
 
-Votes count within one round. A server that looks for a leader begins a round of its own; who sees a later one joins it and
-forgets the votes of the former. Who has a leader answers those that look, and they join that leader if a majority follows
-it and the leader itself says that it leads.
+Votes count within one round. A server starts a new round when it loses its leader, and joins any later round that it sees.
+A server that has a leader replies to those that are looking. They join that leader if a majority follows it and the leader
+itself confirms that it leads.
 
-Nothing depends on this for safety: two servers may well believe that they lead. A leader does nothing before a majority has
-promised it an epoch (zk/ensemble/leading.py), and of two only one gets that. So a lost, late or doubled notification
-costs time at most. (FastLeaderElection)
+Safety does not depend on the election: two servers may both believe that they lead. A leader does nothing until a quorum has
+accepted its epoch (leader.py), and only one of the two can achieve that. A lost, late or duplicated notification only
+costs time.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-from zk.ensemble.packets import Notification, State
-from zk.ensemble.quorum import is_enough, is_majority
+from zk.ensemble.packets import Notification, PeerState
+from zk.ensemble.quorum import has_member_majority, is_majority, is_quorum
 
 FINALIZE_S = 0.2
-FIRST_REPEAT_S = 0.2  # a vote is told again after this time, and then after twice as long each time,
-LAST_REPEAT_S = 5.0  # up to this
+MIN_RESEND_S = 0.2  # The interval between broadcasts of an unchanged vote doubles from here
+MAX_RESEND_S = 5.0  # up to here.
 
 
 class Vote(NamedTuple):
-    """The order is that of eligibility."""
+    """A candidate and its history. The greater vote wins."""
 
     epoch: int
     zxid: int
     leader: int
 
 
-Sends = list[tuple[int, Notification]]
-"""(to whom, what)"""
+Outbox = list[tuple[int, Notification]]
+"""Notifications to send, each with the server ID of its recipient."""
 
 
 class Election:
-    """One server's votes. state: State. `vote.leader` is the leader when the state is not LOOKING.
+    """The election state of one server.
 
-    newcomers: those that are known to be some. wakes_at: when `tick` has something to do; None: never.
+    Attributes:
+        state: A `PeerState`, or None while the server takes no part in elections.
+        vote: The current vote. It names the leader once the state is FOLLOWING or LEADING.
+        provisional: The voters whose latest notification said that they are provisional (quorum.py).
+        next_tick_at: When `tick` has work to do, or None.
     """
 
-    def __init__(self, number: int, voters: frozenset[int]) -> None:
-        self.number = number
+    def __init__(self, server_id: int, voters: frozenset[int]) -> None:
+        self.server_id = server_id
         self.voters = voters
-        self.state = State.LOOKING
+        self.state: int | None = None
         self.round = 0
-        self.vote = Vote(0, 0, number)
-        self.newcomers: set[int] = set()
-        self.wakes_at: float | None = None
-        self._own = self.vote
-        self._votes: dict[int, Vote] = {}  # of this round
-        self._settled: dict[int, Notification] = {}  # of those who have a leader
-        self._decides_at: float | None = None
-        self._repeats_at = 0.0
-        self._repeat_s = FIRST_REPEAT_S
+        self.vote = Vote(0, 0, server_id)
+        self.provisional: set[int] = set()
+        self.next_tick_at: float | None = None
+        self._own_history = self.vote
+        self._heard_from = {server_id}
+        self._votes: dict[int, Vote] = {}  # of the current round
+        self._decided: dict[int, Notification] = {}  # of servers that have a leader
+        self._decide_at: float | None = None
+        self._resend_at = 0.0
+        self._resend_s = MIN_RESEND_S
 
-    def look(self, epoch: int, zxid: int, now: float, is_new: bool = False) -> Sends:
-        """There is no leader any more. epoch, zxid: the server's current epoch, and the last transaction in its log.
-        is_new: it is a newcomer.
-        """
-        self.newcomers = {self.number} if is_new else set()
-        self.state = State.LOOKING
+    def start(self, epoch: int, zxid: int, now: float, is_provisional: bool = False) -> Outbox:
+        """Start looking for a leader, given this server's current epoch and the last zxid in its log."""
+        self._set_provisional(self.server_id, is_provisional)
+        self.state = PeerState.LOOKING
         self.round += 1
-        self._own = self.vote = Vote(epoch, zxid, self.number)
-        self._settled = {}
-        self._repeat_s = FIRST_REPEAT_S
-        return self._begin_round(now)
+        self._own_history = Vote(epoch, zxid, self.server_id)
+        self.vote = self._own_vote()
+        self._decided = {}
+        self._resend_s = MIN_RESEND_S
+        return self._start_round(now)
 
-    def _begin_round(self, now: float) -> Sends:
+    def withdraw(self) -> None:
+        """Neither vote nor reply until the next `start`."""
+        self.state = self.next_tick_at = self._decide_at = None
+
+    def _set_provisional(self, server_id: int, is_provisional: bool) -> None:
+        (self.provisional.add if is_provisional else self.provisional.discard)(server_id)
+
+    def _own_vote(self) -> Vote:
+        """Return this server's candidacy. A provisional server claims an empty history unless it may lead (quorum.py)."""
+        may_lead = self.server_id not in self.provisional or (
+            self._heard_from == self.voters
+            and not has_member_majority(self.voters, self.voters, self.provisional)
+        )
+        return self._own_history if may_lead else Vote(0, 0, self.server_id)
+
+    def _start_round(self, now: float) -> Outbox:
         self._votes = {}
-        return self._tell_all(now)
+        return self._broadcast(now)
 
-    def _tell_all(self, now: float) -> Sends:
-        self._votes[self.number] = self.vote
-        self._repeats_at = now + self._repeat_s
-        self._count(now)
-        return [(voter, self.notification()) for voter in sorted(self.voters) if voter != self.number]
+    def _broadcast(self, now: float) -> Outbox:
+        self._votes[self.server_id] = self.vote
+        self._resend_at = now + self._resend_s
+        self._count_votes(now)
+        return [(voter, self.notification()) for voter in sorted(self.voters) if voter != self.server_id]
 
     def notification(self) -> Notification:
-        vote = self.vote
-        is_new = self.number in self.newcomers
-        return Notification(self.state, vote.leader, vote.zxid, self.round, vote.epoch, is_new)
+        assert self.state is not None
+        vote, is_provisional = self.vote, self.server_id in self.provisional
+        return Notification(self.state, vote.leader, vote.zxid, self.round, vote.epoch, is_provisional)
 
-    def _count(self, now: float) -> None:
+    def _count_votes(self, now: float) -> None:
         agreeing = [voter for voter, vote in self._votes.items() if vote == self.vote]
-        if not is_enough(agreeing, self.voters, self.newcomers):
-            self._decides_at = None
-        elif self._decides_at is None:
-            self._decides_at = now + FINALIZE_S
-        self.wakes_at = (
-            self._repeats_at if self._decides_at is None else min(self._decides_at, self._repeats_at)
+        if not is_quorum(agreeing, self.voters, self.provisional):
+            self._decide_at = None
+        elif self._decide_at is None:
+            self._decide_at = now + FINALIZE_S
+        self.next_tick_at = (
+            self._resend_at if self._decide_at is None else min(self._decide_at, self._resend_at)
         )
 
-    def tick(self, now: float) -> Sends:
-        """Time has passed."""
-        if self.state != State.LOOKING:
+    def tick(self, now: float) -> Outbox:
+        """Decide the election, or broadcast the vote again, if it is time."""
+        if self.state != PeerState.LOOKING:
             return []
-        if self._decides_at is not None and now >= self._decides_at:
+        if self._decide_at is not None and now >= self._decide_at:
             self._decide()
             return []
-        if now < self._repeats_at:
+        if now < self._resend_at:
             return []
-        self._repeat_s = min(self._repeat_s * 2, LAST_REPEAT_S)
-        return self._tell_all(now)
+        self._resend_s = min(self._resend_s * 2, MAX_RESEND_S)
+        return self._broadcast(now)
 
     def _decide(self) -> None:
-        self.state = State.LEADING if self.vote.leader == self.number else State.FOLLOWING
-        self.wakes_at = self._decides_at = None
+        self.state = PeerState.LEADING if self.vote.leader == self.server_id else PeerState.FOLLOWING
+        self.next_tick_at = self._decide_at = None
 
-    def serves(self, epoch: int) -> None:
-        """The leader has begun this epoch: who looks now is told so. (QuorumPeer.updateElectionVote)"""
+    def epoch_established(self, epoch: int) -> None:
+        """Report the leader's new epoch to servers that look from now on (QuorumPeer.updateElectionVote)."""
         self.vote = self.vote._replace(epoch=epoch)
 
-    def received(self, sender: int, heard: Notification, now: float) -> Sends:
-        if sender not in self.voters or sender == self.number:
+    def receive(self, sender: int, notification: Notification, now: float) -> Outbox:
+        if sender not in self.voters or sender == self.server_id:
             return []
-        (self.newcomers.add if heard.is_new else self.newcomers.discard)(sender)
-        if self.state != State.LOOKING:
-            return [(sender, self.notification())] if heard.state == State.LOOKING else []
-        if heard.leader not in self.voters:
+        self._heard_from.add(sender)
+        self._set_provisional(sender, notification.is_provisional)
+        if self.state is None:
             return []
-        if heard.state == State.LOOKING:
-            return self._hear_vote(sender, heard, now)
-        if heard.state in (State.FOLLOWING, State.LEADING):
-            return self._hear_settled(sender, heard, now)
+        if self.state != PeerState.LOOKING:
+            return [(sender, self.notification())] if notification.state == PeerState.LOOKING else []
+        if notification.leader not in self.voters:
+            return []
+        if notification.state == PeerState.LOOKING:
+            return self._receive_vote(sender, notification, now)
+        if notification.state in (PeerState.FOLLOWING, PeerState.LEADING):
+            return self._receive_decision(sender, notification, now)
         return []
 
-    def _hear_vote(self, sender: int, heard: Notification, now: float) -> Sends:
-        if heard.round < self.round:
+    def _receive_vote(self, sender: int, notification: Notification, now: float) -> Outbox:
+        if notification.round < self.round:
             return [(sender, self.notification())]
-        vote, sends = Vote(heard.epoch, heard.zxid, heard.leader), []
-        if heard.round > self.round:
-            self.round = heard.round
-            self._decides_at = None
-            self.vote = max(vote, self._own)
-            sends = self._begin_round(now)
-        elif vote > self.vote:
-            self.vote = vote
-            self._decides_at = None
-            sends = self._tell_all(now)
+        vote, outbox = Vote(notification.epoch, notification.zxid, notification.leader), []
+        best = max(vote, self._own_vote())
+        if notification.round > self.round:
+            self.round, self.vote, self._decide_at = notification.round, best, None
+            outbox = self._start_round(now)
+        elif best > self.vote:
+            self.vote, self._decide_at = best, None
+            outbox = self._broadcast(now)
         self._votes[sender] = vote
-        self._count(now)
-        return sends
+        self._count_votes(now)
+        return outbox
 
-    def _hear_settled(self, sender: int, heard: Notification, now: float) -> Sends:
-        """Joins a leader that a majority follows. Their rounds and zxids may differ; each epoch has one leader.
+    def _receive_decision(self, sender: int, notification: Notification, now: float) -> Outbox:
+        """Join a leader that a majority follows. Their rounds and zxids may differ, but each epoch has one leader.
 
-        Who has decided in the same round has voted in it, too: a leader that waits for its majority gets it so.
+        A server that decided in the current round also voted in it. Counting that vote gives a waiting candidate its quorum.
         """
-        self._settled[sender] = heard
-        leader = self._settled.get(heard.leader)
-        leads = leader is not None and leader.state == State.LEADING
-        followers = [
-            each
-            for each in self._settled.values()
-            if (each.leader, each.epoch) == (heard.leader, heard.epoch)
-        ]
-        if leads and heard.leader != self.number and is_majority(len(followers), len(self.voters)):
-            self.round = heard.round
-            self.vote = Vote(heard.epoch, heard.zxid, heard.leader)
+        self._decided[sender] = notification
+        leader = self._decided.get(notification.leader)
+        is_confirmed = leader is not None and leader.state == PeerState.LEADING
+        is_own = notification.leader == self.server_id
+        followers = sum(
+            (each.leader, each.epoch) == (notification.leader, notification.epoch)
+            for each in self._decided.values()
+        )
+        if is_confirmed and not is_own and is_majority(followers, len(self.voters)):
+            self.round = notification.round
+            self.vote = Vote(notification.epoch, notification.zxid, notification.leader)
             self._decide()
-        elif heard.round == self.round and (leads or heard.leader == self.number):
-            return self._hear_vote(sender, heard, now)
+        elif notification.round == self.round and (is_confirmed or is_own):
+            return self._receive_vote(sender, notification, now)
         return []

@@ -1,6 +1,6 @@
-"""What clients of followers want written: the leader decides it like a request of a client of its own.
+"""The leader's processing of writes that followers forward for their clients (PrepRequestProcessor).
 
-A failure becomes a transaction as well, since the follower has no other way to hear of it. (PrepRequestProcessor)
+A failure also becomes a transaction, because the protocol has no other way to report it to the follower.
 """
 
 from __future__ import annotations
@@ -9,59 +9,59 @@ import struct
 from collections.abc import Sequence
 
 from wire.errors import WireError
-from zk import proto
 from zk.access import Identity
 from zk.database import Database
 from zk.ensemble.packets import Request
+from zk.ensemble.servers import QuorumServer
 from zk.errors import MarshallingError, MultiError, SessionExpired, SessionMoved, StorageError, ZkError
 from zk.expiry import monotonic_ms
 from zk.jute import INT
 from zk.operations import CloseSession, CreateSession, Multi, Operation
 from zk.proto import Op
-from zk.requests import STEPS, TABLE, operation_of
+from zk.requests import TABLE, operation_of, read_steps
 from zk.transactions import ErrorTxn, MultiTxn, OpCode, Txn
 
 
-def perform(
-    database: Database, request: Request, who: Sequence[Identity], owners: dict[int, object], owner: object
+def process_forwarded(
+    server: QuorumServer, request: Request, auth_info: Sequence[Identity], follower: object
 ) -> None:
-    """owner: the follower that asks. owners: through whom each session speaks. Raises: StorageError."""
+    """Process a request like one of the leader's own clients, and raise StorageError if the log cannot be written."""
+    database, owners = server.database, server.owners
     session_id, cxid, op, _ = request
     try:
-        operation = _operation(request)
+        operation = _parse_operation(request, server.limits.max_operations)
         if op == OpCode.CREATE_SESSION:
-            owners[session_id] = owner
+            owners[session_id] = follower
         elif session_id not in database.sessions:
             raise SessionExpired(None)
-        elif owners.setdefault(session_id, owner) is not owner:
+        elif owners.setdefault(session_id, follower) is not follower:
             raise SessionMoved(None)
-        database.submit(operation, session_id, cxid, who)
+        database.submit(operation, session_id, cxid, auth_info)
         if op == OpCode.CREATE_SESSION:
             database.sessions.touch(session_id, monotonic_ms())
             database.expiry.session_came()
     except StorageError:
         raise
     except MultiError as error:
-        _fail(database, request, MultiTxn(tuple([ErrorTxn(code) for code in error.results])))
+        _log_failure(database, request, MultiTxn(tuple([ErrorTxn(code) for code in error.results])))
     except (WireError, struct.error):
-        _fail(database, request, ErrorTxn(MarshallingError.code))
+        _log_failure(database, request, ErrorTxn(MarshallingError.code))
     except ZkError as error:
-        _fail(database, request, ErrorTxn(error.code))
+        _log_failure(database, request, ErrorTxn(error.code))
 
 
-def _fail(database: Database, request: Request, body: MultiTxn | ErrorTxn) -> None:
+def _log_failure(database: Database, request: Request, body: MultiTxn | ErrorTxn) -> None:
     database.accept(Txn(request.session_id, request.cxid, database.tree.zxid + 1, database.now_ms(), body))
 
 
-def _operation(request: Request) -> Operation:
-    """Raises: WireError, struct.error, ZkError."""
+def _parse_operation(request: Request, max_operations: int) -> Operation:
     op, body = request.op, request.body
     if op == OpCode.CREATE_SESSION:
         return CreateSession(*INT.unpack_from(body))
     if op == OpCode.CLOSE_SESSION:
         return CloseSession()
     if op == Op.MULTI:
-        return Multi(tuple([operation_of(*step) for step in proto.read_multi(body, STEPS)]))
+        return Multi(tuple([operation_of(*step) for step in read_steps(body, max_operations)]))
     message = TABLE[op].request if op in TABLE else None
     if message is None:
         raise WireError(f"a request of type {op} cannot be forwarded")

@@ -1,27 +1,31 @@
-"""How many servers of an ensemble are enough to decide for all. Whoever counts servers asks `is_enough`.
+"""The quorum rule: which sets of servers may decide for the whole ensemble.
 
-A majority decides, since any two majorities have a server in common. That one remembers what was committed, and which leader
-it has promised to follow. But a server whose disk was replaced remembers nothing, while others rely on what it said, and one
-whose log is damaged at its end has forgotten a part of it. So these are newcomers, as is everybody in a new ensemble, and
-newcomers are not counted. Enough are
+A majority may decide because any two majorities share a server, and that server remembers what was committed and which epoch
+it has accepted. A server that may have forgotten either is *provisional*. That is the case for every server of a new
+ensemble, and for a server whose disk was replaced, whose log lost its tail, that ran standalone, or whose voter set changed.
 
-    a majority of all servers, without the newcomers among them; or all servers.
+    A quorum is a majority of all voters, not counting provisional ones; or all voters.
 
-When all are there, nothing that was committed can be anywhere else, and the furthest history among them has it. So a new
-ensemble begins when all its servers have come, and one that grows out of a single server takes over what that one has.
+If all voters are present, nothing that was committed can be anywhere else, and the latest history among them contains it. So
+a new ensemble starts when all of its servers are up, and one that grows from a single server takes over that server's data.
 
-A newcomer follows a leader like everybody else. It is counted once all servers have a transaction that was proposed after it
-came. Then it has whatever was committed before, and a promise that its lost disk had given is void: it was given to a
-server that wanted to lead a later epoch, and such a server acknowledges nothing of this one.
+A provisional server may lead only if the full members are not a majority. Its history can look later than theirs and still
+lack committed transactions, because a standalone server assigns zxids that the ensemble also uses.
 
-Less than all would not do. A server that is cut off may want to lead a later epoch, and have the promise of the lost disk.
-If the newcomer counted for the others meanwhile, one more promise would have that server lead, without what they committed.
+A provisional server follows a leader like any other. It becomes a full member once every voter has acknowledged a
+transaction that was proposed after it joined. It then has everything that was committed before, and an epoch that its lost
+disk had accepted no longer matters: the candidate for that later epoch would not have acknowledged a transaction of this
+one.
 
-So nothing committed can be missing where enough servers choose a leader, as long as fewer than a majority are newcomers at
-the same time. Take those that had acknowledged it, and those that choose. If these are all servers, one of them has it
-still. Else both have a majority, and a server in common: it has kept its disk, or has got everything anew.
+Fewer than all voters would not do. A partitioned server may be a candidate for a later epoch and count on the acceptance of
+the lost disk. If the provisional server also counted for the others, one more acceptance would let that candidate lead
+without what the others have committed since.
 
-Members of Apache's ensembles do not know newcomers: there everybody counts from the beginning (`Replica.is_new`).
+So a quorum never misses a committed transaction, as long as fewer than a majority are provisional at a time. Take the
+servers that acknowledged it and the servers that elect. If either set is all voters, one of the electors still has the
+transaction. Otherwise both sets are majorities and share a server, which has kept its disk or has been synchronized again.
+
+Apache ZooKeeper has no provisional servers, so the rule is off in ensembles that it can join (`Replica.is_provisional`).
 """
 
 from __future__ import annotations
@@ -29,10 +33,14 @@ from __future__ import annotations
 from collections.abc import Collection, Set
 
 
-def is_enough(servers: Collection[int], voters: Collection[int], newcomers: Set[int]) -> bool:
-    """servers: those of the voters that agree, without doubles."""
-    counted = sum(each not in newcomers for each in servers)
-    return len(servers) == len(voters) or is_majority(counted, len(voters))
+def is_quorum(servers: Collection[int], voters: Collection[int], provisional: Set[int]) -> bool:
+    """Return whether `servers`, which must be distinct voters, may decide for all."""
+    return len(servers) == len(voters) or has_member_majority(servers, voters, provisional)
+
+
+def has_member_majority(servers: Collection[int], voters: Collection[int], provisional: Set[int]) -> bool:
+    """Return whether the full members among `servers` are a majority of the voters."""
+    return is_majority(sum(each not in provisional for each in servers), len(voters))
 
 
 def is_majority(count: int, size: int) -> bool:

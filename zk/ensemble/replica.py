@@ -1,15 +1,16 @@
-"""What one member of an ensemble has on its disk: the znodes, as a server alone has them, and what it has promised.
+"""The durable state of one ensemble server: the znodes, as a standalone server stores them, and its epochs.
 
-    version-2/acceptedEpoch   no leader of an earlier epoch will be followed
-    version-2/currentEpoch    the log is the history of this epoch's leader, and what followed from it
-    version-2/memberSince     from this epoch on it was no newcomer (zk/ensemble/quorum.py)
+    version-2/acceptedEpoch   The server follows no leader of an earlier epoch.
+    version-2/currentEpoch    The log holds the history of this epoch's leader, and what followed it.
+    version-2/memberSince     The server has been a full member since this epoch (quorum.py).
+    version-2/membership      The configuration in which it became a member, as text that the caller defines.
 
-The names are ZooKeeper's, but for the last one, which is there only where newcomers are told apart. The tree is always what
-the log says, also of what is not yet committed; what clients may hear of waits for the majority (`Database.settled_zxid`).
-So a new leader's history is its tree, and giving up what nobody was told of means to cut the log and to open it again.
+The first two files are ZooKeeper's. The tree always reflects the whole log, including uncommitted transactions, and
+responses to clients wait for the commit (`Database.settled_zxid`). So a new leader's history is simply its tree, and a
+follower discards uncommitted transactions by truncating the log and reopening the database.
 
-The functions here block, and are to run in a thread. While one that opens the database anew runs, nothing else may use it.
-Where such a one fails, the files may differ from the tree in memory, and `is_closed` says so until `reopen` has gone well.
+Methods that touch files block, and must run in a worker thread. Nothing else may use the database while one of them reopens
+it. If such a method fails, the files may differ from the tree in memory, and `is_closed` stays true until `reopen` succeeds.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from zlib import adler32
 from zk import snapshot as snapshots
 from zk import txnlog
 from zk.database import SNAPSHOT_EVERY, Database
+from zk.ensemble.digest import DigestedNodes
 from zk.ensemble.packets import ProtocolError
 from zk.errors import CorruptStore
 from zk.files import FileLock, Files
@@ -32,13 +34,17 @@ from zk.jute import LONG, pack_string
 from zk.storage import DATA_NAME, MEMBER_NAME, numbered
 from zk.transactions import Txn, encode
 
-KEPT = 1_000  # transactions in memory, for followers that come back; with an older log they get a snapshot
-KEPT_BYTES = 16 * 1024 * 1024
-ACCEPTED, CURRENT, MEMBER = "acceptedEpoch", "currentEpoch", MEMBER_NAME
+# The transactions that stay in memory for reconnecting followers. A follower that lags further gets a snapshot.
+CACHED_TXNS = 1_000
+CACHED_BYTES = 16 * 1024 * 1024
+PROBE_BYTES = 64 * 1024  # A disk counts as writable again when it accepts a file of this size.
+ACCEPTED_EPOCH_FILE, CURRENT_EPOCH_FILE, MEMBERSHIP_FILE = "acceptedEpoch", "currentEpoch", "membership"
+
+_END_OF_SNAPSHOT = pack_string("/")
 
 
 class OpenDatabase(Protocol):
-    """`Database.open` for the directory of this member."""
+    """`Database.open`, bound to this server's directory."""
 
     def __call__(
         self, *, is_member: bool, replayed: Callable[[Txn], None], lock: FileLock | None
@@ -46,7 +52,19 @@ class OpenDatabase(Protocol):
 
 
 class Replica:
-    """One member's database, epochs and latest transactions. It is a `History` (leading.py). is_new: it is a newcomer."""
+    """One server's database, epochs and most recent transactions. It implements `leader.History`.
+
+    Args:
+        membership: A description of this server and its voter set. The server is provisional until it has become a member
+            with exactly this description. None turns provisional servers off, as ensembles with Apache ZooKeeper require.
+
+    Attributes:
+        stored_membership: The description with which the server last became a member, if it is one and recorded it.
+        needs_snapshot: Only a snapshot can bring this server in line with its leader.
+
+    Raises:
+        StoreOpenError, OSError: See `Database.open`.
+    """
 
     def __init__(
         self,
@@ -54,141 +72,207 @@ class Replica:
         open_database: OpenDatabase,
         snapshot_every: int = SNAPSHOT_EVERY,
         *,
-        knows_newcomers: bool = False,
+        membership: str | None = None,
     ) -> None:
-        """knows_newcomers: so do all members; else there are none. Raises: as `Database.open`."""
         self._files = files
         self._snapshot_every = snapshot_every
         self._open_database = open_database
+        self._membership = membership
         self.zxids: list[int] = []
-        self._raw: list[bytes] = []  # of zxids[1:]
-        self._raw_bytes = 0
+        self._cached: list[bytes] = []  # The encoded transactions of zxids[1:].
+        self._cached_bytes = 0
+        self._nodes: DigestedNodes
         self.database = self._open(None)
         self.is_closed = False
-        self._lock: FileLock | None = None  # of the directory, while it is closed
+        self._lock: FileLock | None = None  # The directory's lock, while the database is closed.
         self.accepted_epoch = self.current_epoch = self.database.tree.zxid >> 32
         with suppress(FileNotFoundError):
-            self.current_epoch = self._read(CURRENT)
+            self.current_epoch = self._read_epoch(CURRENT_EPOCH_FILE)
         with suppress(FileNotFoundError):
-            self.accepted_epoch = self._read(ACCEPTED)
-        self.needs_snapshot = False  # to give up what a leader wants to be given up
-        self.is_new = knows_newcomers and not self.database.storage.is_member
+            self.accepted_epoch = self._read_epoch(ACCEPTED_EPOCH_FILE)
+        self.needs_snapshot = False
+        is_member = self.database.storage.is_member
+        self.stored_membership: str | None = None
+        if is_member:
+            with suppress(FileNotFoundError):
+                self.stored_membership = files.read(self._path(MEMBERSHIP_FILE)).decode(errors="replace")
+        is_member = is_member and self.stored_membership in (None, membership)
+        self.is_provisional = membership is not None and not is_member
 
     @property
-    def _data(self) -> str:
+    def _directory(self) -> str:
         return f"{self.database.storage.directory}/{DATA_NAME}"
 
+    def _path(self, name: str) -> str:
+        return f"{self._directory}/{name}"
+
     def _open(self, lock: FileLock | None) -> Database:
-        latest: deque[Txn] = deque(maxlen=KEPT)
+        latest: deque[Txn] = deque(maxlen=CACHED_TXNS)
         database = self._open_database(is_member=True, replayed=latest.append, lock=lock)
         database.snapshot_every = self._snapshot_every
-        replayed = database.recovery.replayed
+        database.tree.nodes = self._nodes = DigestedNodes(database.tree.nodes)
         first = database.recovery.snapshot_zxid
-        if replayed > len(latest):
+        if database.recovery.replayed > len(latest):
             first = latest.popleft().zxid
-        self.zxids, self._raw, self._raw_bytes = [first], [], 0
-        for txn in latest:
-            self.note(txn.zxid, encode(txn))
+        self.zxids = [first, *(txn.zxid for txn in latest)]
+        self._cached = [encode(txn) for txn in latest]
+        self._cached_bytes = sum(map(len, self._cached))
         return database
 
-    # -- the latest transactions
+    # -- the most recent transactions
 
     @property
     def last_zxid(self) -> int:
         return self.database.tree.zxid
 
-    def note(self, zxid: int, raw: bytes) -> None:
-        """A transaction is in the log."""
-        self.zxids.append(zxid)
-        self._raw.append(raw)
-        self._raw_bytes += len(raw)
-        if len(self._raw) > 2 * KEPT or self._raw_bytes > 2 * KEPT_BYTES:
-            self._trim()
+    @property
+    def digest(self) -> int:
+        return self._nodes.digest
 
-    def _trim(self) -> None:
-        most = bisect_right(self.zxids, self.database.settled_zxid) - 1  # others are still to be committed
+    def cache(self, zxid: int, raw: bytes) -> None:
+        """Keep a transaction that was appended to the log in memory, for followers that may need it."""
+        self.zxids.append(zxid)
+        self._cached.append(raw)
+        self._cached_bytes += len(raw)
+        if len(self._cached) > 2 * CACHED_TXNS or self._cached_bytes > 2 * CACHED_BYTES:
+            self._trim_cache()
+
+    def _trim_cache(self) -> None:
+        committed = bisect_right(self.zxids, self.database.settled_zxid) - 1  # The leader needs the others.
         count = 0
-        while count < most and (len(self._raw) - count > KEPT or self._raw_bytes > KEPT_BYTES):
-            self._raw_bytes -= len(self._raw[count])
+        while count < committed and (
+            len(self._cached) - count > CACHED_TXNS or self._cached_bytes > CACHED_BYTES
+        ):
+            self._cached_bytes -= len(self._cached[count])
             count += 1
-        del self.zxids[:count], self._raw[:count]
+        del self.zxids[:count], self._cached[:count]
 
     def proposals(self, first: int) -> Iterable[bytes]:
-        return self._raw[first - 1 :]
+        return self._cached[first - 1 :]
 
-    def picture(self) -> Callable[[], bytes]:
-        return partial(_inside, self.database.picture())
+    def capture_snapshot(self) -> Callable[[], bytes]:
+        return partial(_snapshot_body, self.database.picture())
 
-    # -- promises
+    # -- epochs and membership
 
-    def _read(self, name: str) -> int:
-        path = f"{self._data}/{name}"
+    def _read_epoch(self, name: str) -> int:
+        path = self._path(name)
         text = self._files.read(path).strip()
         if not text.isdigit():
-            raise CorruptStore(f"{path} holds no number: restore it from a backup, or empty the directory")
+            raise CorruptStore(
+                f"{path} does not contain a number; restore it from a backup, or empty the directory"
+            )
         return int(text)
 
-    def _write(self, name: str, epoch: int) -> None:
-        """Durable when it returns. Raises: OSError."""
-        raw = str(epoch).encode()
-        file = self._files.open(f"{self._data}/.{name}", create=True)
+    def _write_temporary(self, name: str, content: bytes) -> None:
+        """Write and flush a file, or remove it again so that it takes no space."""
+        file = self._files.open(self._path(name), create=True)
         try:
-            file.truncate(0)
-            file.pwritev([raw], len(raw), 0)
-            file.fsync()
-        finally:
-            file.close()
-        self._files.rename(f"{self._data}/.{name}", f"{self._data}/{name}")
-        self._files.sync_directory(self._data)
+            try:
+                file.truncate(0)
+                file.pwritev([content], len(content), 0)
+                file.fsync()
+            finally:
+                file.close()
+        except OSError:
+            self._files.unlink(self._path(name))
+            raise
 
-    def promise(self, epoch: int) -> None:
-        self._write(ACCEPTED, epoch)
+    def _replace(self, name: str, content: bytes, temporary: str | None = None) -> None:
+        """Replace a file atomically and durably."""
+        temporary = temporary or f".{name}"
+        self._write_temporary(temporary, content)
+        self._files.rename(self._path(temporary), self._path(name))
+        self._files.sync_directory(self._directory)
+
+    def _write_epoch(self, name: str, epoch: int) -> None:
+        """Record an epoch. This may use the disk reserve, so that an ensemble whose disks are all full can still elect."""
+        content = b"%d" % epoch
+        self.database.storage.write_with_reserve(len(content), self._replace, name, content)
+
+    def accept_epoch(self, epoch: int) -> None:
+        self._write_epoch(ACCEPTED_EPOCH_FILE, epoch)
         self.accepted_epoch = epoch
 
-    def adopt(self, epoch: int) -> None:
-        """What is logged has to be durable before."""
-        self._write(CURRENT, epoch)
+    def adopt_epoch(self, epoch: int) -> None:
+        """Record the current epoch. The caller must have flushed the log."""
+        self._write_epoch(CURRENT_EPOCH_FILE, epoch)
         self.current_epoch, self.needs_snapshot = epoch, False
+        if not self.is_provisional:  # Earlier releases did not record the membership.
+            with suppress(OSError):
+                self._record_membership()
 
-    def admit(self, epoch: int) -> None:
-        self._write(MEMBER, epoch)
-        self.is_new = False
+    def become_member(self, epoch: int) -> None:
+        self._record_membership()
+        self._replace(MEMBER_NAME, b"%d" % epoch)
+        self.is_provisional = False
 
-    # -- the leader's history instead of ours
+    def _record_membership(self) -> None:
+        if self._membership not in (None, self.stored_membership):
+            assert self._membership is not None
+            self._replace(MEMBERSHIP_FILE, self._membership.encode())
+            self.stored_membership = self._membership
+
+    def check_writable(self) -> None:
+        """Raise OSError unless the disk accepts writes again. Reopen the database if a failure has left it closed."""
+        if self.is_closed:
+            self.reopen()
+        self._write_temporary(".probe", bytes(PROBE_BYTES))
+        self._files.unlink(self._path(".probe"))
+        self.database.storage.refill_reserve()
+
+    # -- replacing the local history with the leader's
 
     def truncate(self, zxid: int) -> None:
-        """Forgets what is later than `zxid`. Raises: as `Database.open`, and ProtocolError if only a snapshot is there that
-        has some of it already. All stays then until a leader's snapshot takes its place: others may count on the rest.
+        """Remove the transactions after `zxid`. A power cut at any point leaves a prefix of the old history.
+
+        Raises:
+            ProtocolError: A local snapshot already contains some of them. The data then stays until the leader's snapshot
+                replaces it, because a quorum may depend on the earlier transactions.
+            StoreOpenError, OSError: See `Database.open`.
         """
         if zxid < self.zxids[0]:
             self.needs_snapshot = True
             raise ProtocolError(
-                f"a snapshot has more than 0x{zxid:x}, and only another one can take its place"
+                f"this server cannot truncate its snapshot to zxid 0x{zxid:x}, and will request another"
             )
-        data, files = self._data, self._files
         self._close()
-        names = [name for name, _ in files.listdir(data)]
-        for found, name in reversed(numbered(names, "snapshot.")):
-            if found > zxid:
-                files.unlink(f"{data}/{name}")
-        for first, name in reversed(numbered(names, "log.")):
-            if first > zxid:
-                files.unlink(f"{data}/{name}")
-                continue
-            self._cut(f"{data}/{name}", zxid)
-            break
+        snapshot_files, log_files = self._list_files()
+        self._remove(name for first, name in (*snapshot_files, *log_files) if first > zxid)
+        last_log = next((name for first, name in log_files if first <= zxid), None)
+        if last_log is not None:
+            self._truncate_log_file(self._path(last_log), zxid)
         self.reopen()
 
-    def _close(self) -> None:
-        self._lock, self.is_closed = self.database.storage.hand_over(), True
+    def install_snapshot(self, zxid: int, body: bytes) -> None:
+        """Replace all data with a snapshot that the leader sent.
 
-    def reopen(self) -> None:
-        """Reads the files as a start does, once their names are durable. Raises: as `Database.open`."""
-        self._files.sync_directory(self._data)
-        lock, self._lock = self._lock, None  # an opening that fails gives it back
-        self.database, self.is_closed = self._open(lock), False
+        Raises:
+            JuteError: The snapshot is malformed, and nothing has changed.
+            StoreOpenError, OSError: See `Database.open`.
+        """
+        content = snapshots.HEADER + body
+        content += LONG.pack(adler32(content)) + _END_OF_SNAPSHOT
+        snapshots.decode(zxid, content)
+        name = f"snapshot.{zxid:x}"
+        self._close()
+        self._replace(name, content, ".snapshot")
+        snapshot_files, log_files = self._list_files()
+        self._remove(other for _, other in (*log_files, *snapshot_files) if other != name)
+        self.reopen()
 
-    def _cut(self, path: str, zxid: int) -> None:
+    def _list_files(self) -> tuple[list[tuple[int, str]], list[tuple[int, str]]]:
+        """Return (zxid, name) of the snapshots and of the log files, newest first."""
+        names = [name for name, _ in self._files.listdir(self._directory)]
+        return numbered(names, "snapshot.")[::-1], numbered(names, "log.")[::-1]
+
+    def _remove(self, names: Iterable[str]) -> None:
+        """Remove files durably, one by one. A power cut could otherwise keep a later step and undo this one."""
+        for name in names:
+            self._files.unlink(self._path(name))
+            self._files.sync_directory(self._directory)
+
+    def _truncate_log_file(self, path: str, zxid: int) -> None:
         records, end = txnlog.scan(path, self._files.read(path))
         ends = [end_of_txn + 1 for found, _, end_of_txn in records if found <= zxid]
         file = self._files.open(path)
@@ -198,32 +282,16 @@ class Replica:
         finally:
             file.close()
 
-    def restore(self, zxid: int, inside: bytes) -> None:
-        """Becomes the snapshot that a leader sent, and forgets all there was. Raises: as `Database.open`."""
-        data, files = self._data, self._files
-        body = snapshots.HEADER + inside
-        snapshots.decode(zxid, raw := body + LONG.pack(adler32(body)) + _END)
-        name, temporary = f"snapshot.{zxid:x}", f"{data}/.snapshot"
-        self._close()
-        file = files.open(temporary, create=True)
-        try:
-            file.truncate(0)
-            file.pwritev([raw], len(raw), 0)
-            file.fsync()
-        finally:
-            file.close()
-        files.rename(temporary, f"{data}/{name}")
-        files.sync_directory(data)
-        names = [name for name, _ in files.listdir(data)]
-        for _, other in [*reversed(numbered(names, "log.")), *reversed(numbered(names, "snapshot."))]:
-            if other != name:
-                files.unlink(f"{data}/{other}")
-        self.reopen()
+    def _close(self) -> None:
+        self._lock, self.is_closed = self.database.storage.hand_over(), True
+
+    def reopen(self) -> None:
+        """Make the directory's entries durable, and load the files as at startup."""
+        self._files.sync_directory(self._directory)
+        lock, self._lock = self._lock, None  # `Database.open` releases the lock if it fails.
+        self.database, self.is_closed = self._open(lock), False
 
 
-_END = pack_string("/")
-
-
-def _inside(snapshot: snapshots.Snapshot) -> bytes:
-    """A snapshot's file without its header and seal, as it goes to followers."""
-    return snapshots.encode(snapshot)[len(snapshots.HEADER) : -LONG.size - len(_END)]
+def _snapshot_body(snapshot: snapshots.Snapshot) -> bytes:
+    """Encode a snapshot as followers receive it: without the header and the checksum of its file."""
+    return snapshots.encode(snapshot)[len(snapshots.HEADER) : -LONG.size - len(_END_OF_SNAPSHOT)]

@@ -26,7 +26,6 @@ BY_USER = "users get their passwords from the running broker: `pykbroker user ad
 )
 @unused(
     "--release-version -r",
-    "--initial-controllers -I",
     "--feature -f",
     flags=["--standalone -s", "--no-initial-controllers -N"],
 )
@@ -39,11 +38,14 @@ def kafka_storage(
     ignore_formatted: bool = flag(
         "Leave directories alone that have an id.", "--ignore-formatted -g", only_for="format"
     ),
+    initial_controllers: str | None = option(
+        "--initial-controllers -I ID@HOST:PORT,...",
+        "The voters of the metadata quorum, unless controller.quorum.voters is set.",
+        only_for="format",
+    ),
     logins: tuple[str, ...] = option("--add-scram -S MECHANISM=[...]", hidden=True, only_for="format"),
 ) -> int:
-    """It draws an id for a cluster, gives it to log directories, and tells what is in these. What it takes for a quorum of
-    controllers has no effect: there is none.
-    """
+    """Generate a cluster ID, format log directories with it, or describe them."""
     refuse_action(action, REFUSED)
     if action == "random-uuid":
         from pykbroker.machine.clock import SystemClock, random_uuid
@@ -63,12 +65,17 @@ def kafka_storage(
         raise Failed("format needs --cluster-id ID; `pykbroker kafka-storage random-uuid` draws one")
     if logins:
         raise Failed(f"--add-scram: {BY_USER}")
-    give_id(log_dirs, cluster_id, ignore_formatted)
+    if initial_controllers is not None:
+        from pykbroker.config.kraft_quorum import parse_voters
+
+        parse_voters("--initial-controllers", initial_controllers)
+    give_id(log_dirs, cluster_id, ignore_formatted, initial_controllers)
     return 0
 
 
-def give_id(log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool) -> None:
-    from pykbroker.log.log_dir_owner import format_log_dir, read_meta_properties
+def give_id(log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool, voters: str | None) -> None:
+    from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE
+    from pykbroker.log.log_dir_owner import format_log_dir, read_meta_properties, start_errors
     from pykbroker.machine.world import machine
 
     files = machine().files
@@ -81,6 +88,10 @@ def give_id(log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool) ->
     if not new:
         say_lines("All of the log directories are already formatted.")
     for path in new:
+        if voters is not None:  # This comes first, so that no formatted directory lacks it.
+            with start_errors(path):
+                files.mkdir(path)
+                files.atomic_write(f"{path}/{INITIAL_CONTROLLERS_FILE}", f"{voters}\n".encode())
         format_log_dir(files, path, cluster_id)
         say_lines(f"Formatting {path}.")
 

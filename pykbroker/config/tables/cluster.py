@@ -46,7 +46,7 @@ pykbroker.share.version | short 2 | 0..2 | cluster-wide | used
 pykbroker.emulate | string null |  | read-only | used
     The Apache Kafka release to emulate, such as 3.9: its API versions, features and client-visible behavior.
 pykbroker.cluster.id | string null |  | read-only | used
-    Id of a cluster that begins with this start; one that is there keeps its own.
+    The cluster ID. A new cluster takes it, and startup fails if the data or the metadata belongs to another cluster.
 pykbroker.create.topics | list null |  | read-only | used
     Topics to be there after a start: NAME:PARTITIONS:REPLICAS[:POLICY], separated by commas.
 pykbroker.features.epoch | int 0 | >=0 | cluster-wide | used
@@ -104,11 +104,11 @@ controller.socket.timeout.ms | int 30000 |  | read-only | ignored:later
 process.roles | list null | any of broker, controller | read-only | used
     A controller keeps the metadata, together with the other voters; one that is no broker does nothing else.
 controller.listener.names | list null |  | read-only | used
-    Listeners for the quorum; those names are dropped from listeners.
+    The listeners on which voters serve the metadata. Nodes connect to voters with the security protocol of the first one.
 controller.quorum.voters | list '' |  | read-only | used
     Several nodes that have the same list and process.roles are one cluster, whose metadata the voters keep together.
 controller.quorum.bootstrap.servers | list '' |  | read-only | used
-    The same without numbers: a controller finds itself by advertised.listeners.
+    The addresses of the voters, if controller.quorum.voters is not set. A controller that is not listed does not vote.
 controller.quorum.auto.join.enable | boolean false |  | read-only | ignored:kraft
     Join the quorum by itself.
 controller.quorum.append.linger.ms | int 25 | >=0 | read-only | ignored:kraft

@@ -13,8 +13,8 @@ sasl.enabled.mechanisms | list GSSAPI |  | per-broker | used
     Ways to log in on the listeners whose protocol begins with SASL.
 sasl.mechanism.inter.broker.protocol | string GSSAPI |  | per-broker | used
     Login mechanism between brokers; unset: the first of sasl.enabled.mechanisms.
-sasl.mechanism.controller.protocol | string GSSAPI |  | read-only | ignored:kraft
-    Login mechanism towards the quorum.
+sasl.mechanism.controller.protocol | string GSSAPI |  | read-only | used
+    The SASL mechanism for connections to controller listeners. If it is not set, the listener's first enabled one is used.
 sasl.jaas.config | password null |  | per-broker | used
     Login modules, with the users of PLAIN as options user_NAME="PASSWORD".
 pykbroker.create.users | password null |  | read-only | used

@@ -89,6 +89,13 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
             ' one, see "Which loss needs a person" in docs/cluster.md',
             ExitCode.DATAERR,
         )
+    if known_id is None and wanted_id not in (None, cluster_id):
+        raise StartError(
+            f"this node is configured for cluster {wanted_id}, but the metadata belongs to cluster {cluster_id}"
+            " (INCONSISTENT_CLUSTER_ID); correct pykbroker.cluster.id or the ID given to `kafka-storage format`, or"
+            " connect the node to the other cluster",
+            ExitCode.CONFIG,
+        )
     if ops:
         await store.multi(ops)
     return cluster_id

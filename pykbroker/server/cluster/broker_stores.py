@@ -25,10 +25,11 @@ from zk.store import Store
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import Seat
     from pykbroker.machine.clock import Clock
+    from pykbroker.machine.files import Files
     from pykbroker.machine.network import ListeningSocket
     from pykbroker.machine.world import World
+    from pykbroker.server.cluster.controller_network import ControllerNetwork
     from zk.server import Limits
 
 RESERVE_BYTES = 256 * 1024  # some hundred writes on a full disk: starts, and deletions of topics
@@ -92,56 +93,71 @@ def open_store(
     world: World,
     port: ListeningSocket | None = None,
     first: Callable[[Database], None] | None = None,
-    seat: Seat | None = None,
+    controller: ControllerNetwork | None = None,
     noted: Count = Count(),  # noqa: B008 - it never changes
+    cluster_id: str | None = None,
 ) -> BrokerStore:
-    """The store that the settings ask for. port: where others may use it, too. first: as `Database.open` has it, for the
-    broker's own. seat: among those that keep the znodes together. noted: what the logs know of them.
+    """Open the metadata store that the settings ask for, or raise StartError.
 
-    Raises: StartError, ConfigError.
+    Args:
+        port: A port on which an embedded store also serves ZooKeeper clients.
+        first: Passed to `Database.open` for an embedded store.
+        controller: The node's controller network, already bound, if the settings describe a quorum.
+        noted: What the log directories have recorded about the metadata that the broker used last.
+        cluster_id: The cluster ID according to the log directories or the settings.
     """
     servers = config.text("zookeeper.connect")
     if not servers:
         with opening(directory):
-            if world.files.exists(f"{directory}/{DATA_NAME}/{MEMBER_NAME}"):
-                raise StartError(
-                    f"{directory} belongs to one of several nodes that keep the metadata together, and the settings name"
-                    " no others: give all of them in controller.quorum.voters. If they are gone for good, `pykbroker"
-                    " recover` with the same --data-dir has this one go on alone",
-                    ExitCode.CONFIG,
-                )
+            refuse_quorum_member(world.files, directory)
             database = open_database(directory, world, "background", first)
             try:
-                end_former_sessions(database, broker_id, is_alone=port is None)
-                return OwnStore(database, world.clock, port)
+                is_shared = port is not None or (controller is not None and bool(controller.listeners))
+                end_former_sessions(database, broker_id, is_alone=not is_shared)
+                return OwnStore(database, world, is_shared, port, controller)
             except BaseException:
                 database.storage.close()
                 raise
-    if port is not None and seat is None:
-        fix = "the znodes are there, and not here to be served: leave out --zookeeper-listen"
+    if port is not None:
+        fix = "this broker has no embedded metadata to serve; remove --zookeeper-listen"
         raise ConfigError("zookeeper.connect", servers, fix)
-    # Its messages cost a start that has no use for them.
+    # Imported late, because a broker with an embedded store does not need ZooKeeper's messages.
     from pykbroker.server.cluster.ensemble_store import EnsembleStore
 
-    note = f"{directory}.session"
-    around = (
-        broker_id,
-        config,
-        servers,
-        world.clock,
-        world.network.connect,
-        world.files,
-        note,
-        noted.number > 0,
-    )
-    if seat is None or port is None:
-        return EnsembleStore(*around)
-    from pykbroker.server.cluster.voting import Voting, VotingStore, set_aside_former
+    connect = world.network.connect if controller is None else controller.connect
+    has_run = noted.number > 0
+    arguments = broker_id, config, servers, world.clock, connect, world.files, f"{directory}.session", has_run
+    if controller is None or not controller.plan.is_ensemble_member:
+        return EnsembleStore(*arguments)
+    from pykbroker.server.cluster.voter import QuorumVoter, VoterStore, set_aside_standalone_metadata
 
     with opening(directory):
-        set_aside_former(world.files, directory, noted, world.clock.now_ms())
-    voting = Voting(seat, directory, world, port, config.integer("zookeeper.session.timeout.ms"))
-    return VotingStore(voting, world.threads, *around)
+        set_aside_standalone_metadata(world.files, directory, noted, world.clock.now_ms())
+    return VoterStore(
+        QuorumVoter(config, controller, directory, world, cluster_id), world.threads, *arguments
+    )
+
+
+def refuse_quorum_member(files: Files, directory: str) -> None:
+    """Raise StartError if a node is about to use a voter's metadata without the other voters."""
+    if files.exists(f"{directory}/{DATA_NAME}/{MEMBER_NAME}"):
+        raise StartError(
+            f"{directory} belongs to one of several voters, but the settings name no others; list all of them in"
+            " controller.quorum.voters. If they are permanently lost, run `pykbroker recover` with the same --data-dir"
+            " to continue with this node alone",
+            ExitCode.CONFIG,
+        )
+
+
+def check_configured_cluster_id(config: BrokerConfig, stored_id: str | None, directory: str) -> None:
+    """Raise ConfigError if pykbroker.cluster.id contradicts the cluster ID that is stored in `directory`."""
+    configured = config.text("pykbroker.cluster.id")
+    if configured and stored_id and configured != stored_id:
+        raise ConfigError(
+            "pykbroker.cluster.id",
+            configured,
+            f"{directory} belongs to cluster {stored_id} (INCONSISTENT_CLUSTER_ID); set that ID, or use another directory",
+        )
 
 
 def open_database(
@@ -173,11 +189,27 @@ def end_former_sessions(database: Database, broker_id: int, *, is_alone: bool) -
 
 
 async def serve_znodes(database: Database, port: ListeningSocket, clock: Clock) -> None:
-    """Clients of ZooKeeper, beside a broker, until cancelled. The owner runs the database."""
+    """Serve ZooKeeper clients on a broker's loop until cancelled. The caller runs the database."""
     from zk.server import Limits, Server
 
     limits = Limits(max_operations=MOST_OPERATIONS)
     await Server(database, database.storage.secret(clock.random_bytes), limits=limits).run([port])
+
+
+async def serve_only_voter(
+    database: Database, world: World, controller: ControllerNetwork, port: ListeningSocket | None = None
+) -> None:
+    """Serve a single voter's metadata on its controller listeners, and on `port` if there is one, until cancelled."""
+    from zk.server import Limits, Server
+
+    limits = Limits(max_connections_per_ip=0, max_operations=MOST_OPERATIONS)
+    server = Server(database, database.storage.secret(world.clock.random_bytes), limits=limits)
+    async with trio.open_nursery() as nursery:
+        poller = world.network.new_poller(world.clock)
+        nursery.start_soon(poller.run)
+        nursery.start_soon(controller.run, poller, lambda: database.tree)
+        await server.run([*controller.listeners, *([] if port is None else [port])])
+        nursery.cancel_scope.cancel()
 
 
 async def serve_many(
@@ -233,11 +265,18 @@ def opening(directory: str) -> Iterator[None]:
 class OwnStore(BrokerStore):
     """In this process. Its session lasts as long as the broker, and its former one was ended by the opening."""
 
-    def __init__(self, database: Database, clock: Clock, port: ListeningSocket | None = None) -> None:
+    def __init__(
+        self,
+        database: Database,
+        world: World,
+        is_shared: bool,
+        port: ListeningSocket | None,
+        controller: ControllerNetwork | None,
+    ) -> None:
         self.database = database
         self.store: Store = database.connect()
-        self._clock, self._port = clock, port
-        self.is_shared = port is not None
+        self._world, self._port, self._controller = world, port, controller
+        self.is_shared = is_shared
         self._is_counted = False  # by this process, which goes on with what it has found
 
     async def found_count(self) -> Count:
@@ -250,8 +289,10 @@ class OwnStore(BrokerStore):
 
     async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
         async with trio.open_nursery() as nursery:
-            if self._port is not None:
-                nursery.start_soon(serve_znodes, self.database, self._port, self._clock)
+            if self._controller is not None and self._controller.listeners:
+                nursery.start_soon(serve_only_voter, self.database, self._world, self._controller, self._port)
+            elif self._port is not None:
+                nursery.start_soon(serve_znodes, self.database, self._port, self._world.clock)
             await self.database.run()
             nursery.cancel_scope.cancel()
         return self.database.failure
@@ -262,4 +303,6 @@ class OwnStore(BrokerStore):
     async def close(self) -> None:
         if self._port is not None:
             self._port.close()
+        if self._controller is not None:
+            self._controller.close()
         await self.database.close()

@@ -15,11 +15,11 @@ import trio
 
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.polled_stream import PolledStream
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.refused_certificates import refusal
 from pykbroker.machine.tls import shake_hands
 from pykbroker.machine.transport import Transport
+from pykbroker.machine.transport_stream import TransportStream
 from pykbroker.machine.world import World
 from pykbroker.server.net.tls_settings import client_context
 from pykbroker.server.peers.peer import Unreachable
@@ -79,11 +79,13 @@ class Secured:
                 context, poller = self._tls(), self._poller()
                 transport = await shake_hands(transport, context, poller, self._threads.run, server_name=host)
             if self._log_in is not None:
-                stream = PolledStream(transport, self._poller())
+                stream = TransportStream(transport, self._poller())
                 try:
                     await self._log_in(stream, host, port)
-                finally:
-                    stream.leave()
+                except BaseException:
+                    stream.close()
+                    raise
+                stream.detach()
         except ssl.SSLError as error:
             transport.close()
             raise Unreachable(no_tls(error)) from error

@@ -23,7 +23,10 @@ from pykbroker.errors import ConfigError
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
     from pykbroker.core.security.tokens import TokenLogin
+    from pykbroker.machine.threads import Threads
     from pykbroker.machine.world import World
+
+MAX_INLINE_BYTES = 8 * 1024  # A longer message is processed in a worker thread.
 
 
 class LoginRefused(Exception):
@@ -99,6 +102,14 @@ def prepare(surroundings: LoginSurroundings) -> Begin:
     """Raises: ConfigError."""
     begin: Begin = import_module(MECHANISMS[surroundings.mechanism]).prepare(surroundings)
     return begin
+
+
+async def run_step(exchange: LoginExchange, data: bytes, threads: Threads) -> bytes | Success:
+    """Process the client's next message without blocking the event loop. Raise LoginRefused if authentication fails."""
+    outcome = await threads.run(exchange.step, data) if len(data) > MAX_INLINE_BYTES else exchange.step(data)
+    if callable(outcome):
+        return await threads.run(outcome)
+    return await outcome if isinstance(outcome, Awaitable) else outcome
 
 
 def refuse_java_class(settings: ListenerSettings) -> None:

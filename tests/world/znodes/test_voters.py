@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import wraps
 from itertools import product
-from typing import Any
 
 import pytest
 import trio
@@ -21,7 +18,7 @@ from pykbroker.testing.world import MemoryWorld
 from tests.world.cluster import KEEPS_ALL, PATHS, Cluster
 from tests.world.in_memory import in_world
 from tests.world.one_broker import running
-from tests.world.voters import VotingCluster
+from tests.world.voters import VotingCluster, with_nodes
 from zk.client import ClientStore
 from zk.errors import ConnectionLoss
 
@@ -29,21 +26,8 @@ LONGEST_S = 11  # without writes: KRaft's session, and two seconds
 IDS = (0, 1, 2)
 
 
-def with_nodes(test: Callable[..., Awaitable[None]]) -> Any:
-    @wraps(test)
-    async def run(world: MemoryWorld, **given: Any) -> None:
-        async with trio.open_nursery() as nursery:
-            nodes = VotingCluster(world, nursery, **KEEPS_ALL, **{"min.insync.replicas": "2"})
-            await nodes.start(*IDS)
-            await test(nodes, **given)
-            nodes.check_offsets()
-            nursery.cancel_scope.cancel()
-
-    return in_world(delay_s=0.001)(run)
-
-
 @pytest.mark.parametrize("victim", IDS)
-@with_nodes
+@with_nodes()
 async def test_partitions_take_writes_soon_after_a_node_has_died(nodes: Cluster, victim: int) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"before")
@@ -57,7 +41,7 @@ async def test_partitions_take_writes_soon_after_a_node_has_died(nodes: Cluster,
 
 
 @pytest.mark.parametrize("victim", IDS)
-@with_nodes
+@with_nodes()
 async def test_partitions_have_leaders_soon_after_a_node_was_cut_off_and_it_comes_back(
     nodes: Cluster, victim: int
 ) -> None:
@@ -72,7 +56,7 @@ async def test_partitions_have_leaders_soon_after_a_node_was_cut_off_and_it_come
         await nodes.until_in_sync("t")
 
 
-@with_nodes
+@with_nodes()
 async def test_a_connection_that_was_given_up_and_comes_late_costs_a_broker_one_try(nodes: Cluster) -> None:
     """It takes the session along, as a request to connect does that was on its way while a node was cut off."""
     for broker, member in product(IDS, reversed(IDS)):
@@ -95,7 +79,7 @@ async def test_a_connection_that_was_given_up_and_comes_late_costs_a_broker_one_
 
 
 @pytest.mark.parametrize("victim", IDS)
-@with_nodes
+@with_nodes()
 async def test_a_node_with_an_empty_disk_takes_the_place_of_one(nodes: Cluster, victim: int) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"before")
@@ -110,7 +94,7 @@ async def test_a_node_with_an_empty_disk_takes_the_place_of_one(nodes: Cluster, 
     assert [*dict.fromkeys(await nodes.values("t"))] == [b"before", b"meanwhile", b"after"]
 
 
-@with_nodes
+@with_nodes()
 async def test_nodes_that_are_killed_together_come_back_with_everything(nodes: Cluster) -> None:
     await nodes.create("t", settings={"retention.bytes": "12345"})
     await nodes.produce("t", b"a")
@@ -190,7 +174,7 @@ def without_znodes(disk: MemoryDisk) -> MemoryDisk:
     return MemoryDisk.holding(kept)
 
 
-@with_nodes
+@with_nodes()
 async def test_metadata_that_all_nodes_have_lost_comes_back_from_the_logs(nodes: Cluster) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"a")
@@ -201,7 +185,7 @@ async def test_metadata_that_all_nodes_have_lost_comes_back_from_the_logs(nodes:
     assert await nodes.values("t") == [b"a"]
 
 
-@with_nodes
+@with_nodes()
 @pytest.mark.parametrize("empty", IDS)
 async def test_the_way_out_where_all_metadata_and_the_logs_of_one_are_lost(
     nodes: Cluster, empty: int
@@ -218,7 +202,7 @@ async def test_the_way_out_where_all_metadata_and_the_logs_of_one_are_lost(
     assert await nodes.values("t") == [b"a"]
 
 
-@with_nodes
+@with_nodes()
 async def test_two_lost_disks_of_three_leave_what_the_third_has(nodes: Cluster) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"a")
@@ -254,14 +238,14 @@ async def test_znodes_from_before_a_node_joined_others_do_not_come_back(world: M
         nursery.cancel_scope.cancel()
 
 
-@with_nodes
+@with_nodes()
 async def test_a_node_that_is_started_without_its_voters_goes_on_alone_only_if_told(nodes: Cluster) -> None:
     await nodes.create("t")
     await nodes.produce("t", b"before")
     for each in IDS:
         await nodes.stop(each)
     host = nodes.host(0)
-    with pytest.raises(StartError, match="one of several nodes"):
+    with pytest.raises(StartError, match="one of several voters"):
         Broker(BrokerConfig({}), PATHS, host.world)
     await recover(PATHS, host.world)
     async with running(host) as broker:
@@ -269,7 +253,7 @@ async def test_a_node_that_is_started_without_its_voters_goes_on_alone_only_if_t
 
 
 @pytest.mark.parametrize("victim", IDS)
-@with_nodes
+@with_nodes()
 async def test_a_clock_that_is_set_forward_deletes_nothing_also_where_the_ensemble_is_led(
     nodes: Cluster, victim: int
 ) -> None:

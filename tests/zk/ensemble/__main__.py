@@ -1,45 +1,41 @@
-"""Runs histories of an ensemble, each from its seed: python -m tests.zk.ensemble --seeds 1-1000."""
+"""Run random histories of an ensemble, each from its seed: python -m tests.zk.ensemble --seeds 1-1000."""
 
 from __future__ import annotations
 
 import argparse
-import logging
-import os
 import sys
 import traceback
 
 from tests.zk.ensemble.histories import run
 
 
-def line_of(seed: int) -> str:
-    """What came of it, as tests/simulation/planting.py reads it; the last word differs where anything else happened."""
+def report(seed: int) -> str:
     try:
         history = run(seed)
-    except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
-        return f"seed {seed} FAILED: {type(error).__name__}: {error} ({place.name})"
-    return f"seed {seed}: {len(history.told)} acknowledged, run {history.dice.getrandbits(32):08x}"
+    except Exception as group:
+        error: BaseException = group
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        function = traceback.extract_tb(error.__traceback__)[-1].name
+        return f"seed {seed} FAILED: {type(error).__name__}: {error} ({function})"
+    return f"seed {seed}: {len(history.acknowledged)} acknowledged"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.zk.ensemble", description=__doc__)
     parser.add_argument("--seeds", default="1-100", help="FIRST-LAST")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="planted mistakes at the same time")
     parser.add_argument(
-        "--planted", nargs="*", metavar="BUG", help="which planted mistakes do these seeds find?"
+        "--mutants", nargs="*", metavar="NAME", help="report which mutants the tests find instead"
     )
-    given = parser.parse_args()
-    first, _, last = given.seeds.partition("-")
-    seeds = range(int(first), int(last or first) + 1)
-    if given.planted is not None:
-        from tests.simulation.planting import tell_found
-        from tests.zk.ensemble.planted import BUGS
+    arguments = parser.parse_args()
+    if arguments.mutants is not None:
+        from tests.zk.ensemble.mutation_run import count_survivors
 
-        return bool(tell_found(given.planted, seeds, given.jobs, BUGS, "tests.zk.ensemble"))
-    logging.disable()  # power cuts tear logs, and servers tell so
+        return bool(count_survivors(arguments.mutants))
+    first, _, last = arguments.seeds.partition("-")
     failed = 0
-    for seed in seeds:
-        line = line_of(seed)
+    for seed in range(int(first), int(last or first) + 1):
+        line = report(seed)
         failed += "FAILED" in line
         print(line, flush=True)
     return bool(failed)

@@ -1,32 +1,30 @@
-"""A member whose disk fails while the leader's history takes the place of its own."""
+"""A replica whose disk fails or loses power while the leader's history replaces its own."""
 
 from __future__ import annotations
 
 import errno
+import random
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
-import trio
 
 from pykbroker.testing.disk import MemoryDisk, failure
-from tests.zk.network import Network, run_here
+from tests.zk.ensemble.simulated import ObservedDisk
+from tests.zk.network import run_here
 from zk.database import SNAPSHOT_ON_CLOSE, Database
-from zk.ensemble.member import Member, Times
 from zk.ensemble.replica import Replica
 from zk.errors import CorruptStore
 from zk.operations import Create
-from zk.server import Limits
 
 
 def replica_on(disk: MemoryDisk, *paths: str) -> Replica:
-    """It creates these znodes."""
+    """Open a replica and create znodes in it."""
     opened = partial(Database.open, "/zk", now_ms=lambda: 0, files=disk, run_blocking=run_here)
-    replica = Replica(disk, opened, knows_newcomers=True)
+    replica = Replica(disk, opened, membership="1,2,3")
     for path in paths:
         replica.database.submit(Create(path), 1)
     return replica
@@ -36,13 +34,13 @@ def truncate(replica: Replica) -> None:
     replica.truncate(1)
 
 
-def restore(replica: Replica) -> None:
-    replica.restore(1, replica_on(MemoryDisk(), "/a").picture()())
+def install_snapshot(replica: Replica) -> None:
+    replica.install_snapshot(1, replica_on(MemoryDisk(), "/a").capture_snapshot()())
 
 
 @pytest.mark.parametrize("error", [errno.EMFILE, errno.EIO])
-@pytest.mark.parametrize("change", [truncate, restore])
-def test_after_any_call_has_failed_it_has_in_memory_what_its_disk_has(
+@pytest.mark.parametrize("change", [truncate, install_snapshot])
+def test_tree_matches_the_disk_after_any_failed_file_operation(
     change: Callable[[Replica], None], error: int
 ) -> None:
     for failing in count():
@@ -61,22 +59,22 @@ def test_after_any_call_has_failed_it_has_in_memory_what_its_disk_has(
     assert "/b" not in replica.database.tree.nodes
 
 
-def test_it_is_a_newcomer_if_the_snapshot_of_its_leader_is_damaged() -> None:
+def test_member_with_a_damaged_snapshot_becomes_provisional() -> None:
     """It has promised what it does not have any more, and must not win an election with that."""
     disk = MemoryDisk()
     replica = replica_on(disk)
-    restore(replica)
-    replica.admit(1)
-    assert not replica_on(disk.after_kill()).is_new
+    install_snapshot(replica)
+    replica.become_member(1)
+    assert not replica_on(disk.after_kill()).is_provisional
     disk.atomic_write("/zk/version-2/snapshot.1", b"damaged")
-    assert replica_on(disk.after_kill()).is_new
+    assert replica_on(disk.after_kill()).is_provisional
 
 
-def test_no_log_is_replayed_without_the_snapshot_that_stands_before_it() -> None:
+def test_log_is_not_replayed_without_the_snapshot_that_precedes_it() -> None:
     """Its first transaction is that of an epoch, so no number shows the gap."""
     disk = MemoryDisk()
     replica = replica_on(disk)
-    restore(replica)
+    install_snapshot(replica)
     replica.database.begin_epoch(2)
     replica.database.submit(Create("/c"), 1)
     disk.atomic_write("/zk/version-2/snapshot.1", b"damaged")
@@ -84,7 +82,7 @@ def test_no_log_is_replayed_without_the_snapshot_that_stands_before_it() -> None
         replica_on(disk.after_kill())
 
 
-async def test_a_stop_writes_no_snapshot_of_a_history_that_is_half_given_up() -> None:
+async def test_close_writes_no_snapshot_after_a_failed_installation() -> None:
     disk = MemoryDisk()
     replica = replica_on(disk, *(f"/{number}" for number in range(SNAPSHOT_ON_CLOSE)))
     await replica.database.come_to_rest()
@@ -92,29 +90,35 @@ async def test_a_stop_writes_no_snapshot_of_a_history_that_is_half_given_up() ->
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(disk, "sync_directory", Mock(side_effect=failure(errno.EMFILE)))
         with pytest.raises(OSError, match="Too many"):
-            restore(replica)
+            install_snapshot(replica)
     await replica.database.close()
     assert "/a" in replica_on(disk).database.tree.nodes
 
 
-async def test_it_votes_again_only_when_its_files_are_open(autojump_clock: Any) -> None:
-    async def spend_term() -> None:
-        disk.before = Mock(side_effect=[failure(errno.EMFILE)] * 3 + [None] * 100)
-        with pytest.raises(OSError, match="Too many"):
-            truncate(replica)
+@pytest.mark.parametrize("change", [truncate, install_snapshot])
+def test_power_cut_between_any_two_file_operations_leaves_a_prefix_of_the_history(
+    change: Callable[[Replica], None],
+) -> None:
+    disk, paths = ObservedDisk(), ["/a", "/b", "/c", "/d", "/e"]
+    replica = replica_on(disk)
+    for path in paths:
+        if path in (
+            "/c",
+            "/e",
+        ):  # A snapshot starts a new log file, and then waits for a commit that never comes.
+            replica.database.storage.begin_snapshot()
+        replica.database.submit(Create(path), 1)
+    replica.database.begin_sync().run()
+    replica = replica_on(disk := disk.after_kill())
+    survivors: list[MemoryDisk] = []
 
-    async def elect() -> None:
-        was_closed.append(replica.is_closed)
-        if len(was_closed) == 2:
-            scope.cancel()
-        await trio.lowlevel.checkpoint()
+    def cut_power(kind: str) -> None:
+        survivors.extend(disk.after_crash(rng) for rng in (None, *map(random.Random, range(10))))
 
-    disk, was_closed = MemoryDisk(), list[bool]()
-    replica, others = replica_on(disk, "/a", "/b"), AsyncMock()
-    member: Any = Member(
-        1, {}, replica, times=Times(1, 1, 1, 1), limits=Limits(), connect=others, polled=others, serve=others
-    )
-    member._spend_term, member._elect = spend_term, elect
-    with trio.CancelScope() as scope:
-        await member.run(Network(), Network())
-    assert was_closed == [False, False]
+    disk.before = cut_power
+    change(replica)
+    assert len(survivors) > 100
+    for each in survivors:
+        each.before = lambda kind: None
+        found = sorted(replica_on(each).database.tree.nodes.keys() & set(paths))
+        assert found == paths[: max(len(found), 1)]

@@ -1,4 +1,4 @@
-"""What servers say to each other, cut anywhere, and what they should not say."""
+"""The wire format between servers, and the replica's handling of snapshots and truncation."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from zk.data import Acl
 from zk.database import Database
 from zk.ensemble import packets
 from zk.ensemble.effects import Send
-from zk.ensemble.following import Following
+from zk.ensemble.follower import Follower
 from zk.ensemble.packets import (
     SIGNATURE,
-    Kind,
     Notification,
     Packet,
     PacketReader,
+    PacketType,
+    PeerState,
     ProtocolError,
-    State,
     pack,
 )
 from zk.ensemble.replica import Replica
@@ -48,14 +48,16 @@ async def written() -> Replica:
 
 
 @pytest.mark.parametrize("size", [1, 3, 7, 64, 100_000])
-async def test_packets_and_snapshots_come_out_of_a_stream_however_it_is_cut(size: int) -> None:
+async def test_reader_returns_packets_and_snapshots_from_chunks_of_any_size(size: int) -> None:
     replica = await written()
-    inside = replica.picture()()
+    inside = replica.capture_snapshot()()
     sent = [
-        Packet(Kind.PROPOSAL, 1 << 33, b"data", (Identity("ip", "127.0.0.1"), Identity("digest", "ü:x"))),
-        Packet(Kind.SNAP, 5),
-        Packet(Kind.NEW_LEADER, 3 << 32, None),
-        Packet(Kind.PING, 7, b""),
+        Packet(
+            PacketType.PROPOSAL, 1 << 33, b"data", (Identity("ip", "127.0.0.1"), Identity("digest", "ü:x"))
+        ),
+        Packet(PacketType.SNAP, 5),
+        Packet(PacketType.NEW_LEADER, 3 << 32, None),
+        Packet(PacketType.PING, 7, b""),
     ]
     stream = pack(sent[0]) + pack(sent[1]) + inside + SIGNATURE + pack(sent[2]) + pack(sent[3])
     reader, found = PacketReader(), []
@@ -64,36 +66,37 @@ async def test_packets_and_snapshots_come_out_of_a_stream_however_it_is_cut(size
     assert found == [*sent[:2], inside, *sent[2:]]
 
 
-async def test_a_snapshot_of_the_leader_becomes_that_of_the_follower() -> None:
+async def test_installed_snapshot_replaces_all_data_durably() -> None:
     leader, disk = await written(), MemoryDisk()
     follower = opened(disk)
     follower.database.submit(Create("/gone"), 1)
     zxid = leader.database.tree.zxid
-    follower.restore(zxid, leader.picture()())
+    follower.install_snapshot(zxid, leader.capture_snapshot()())
     for replica in (follower, opened(disk.after_crash())):
         assert replica.database.tree.nodes == leader.database.tree.nodes
         assert replica.database.sessions.timeouts_ms() == leader.database.sessions.timeouts_ms()
         assert replica.zxids == [zxid]
 
 
-async def test_a_snapshot_with_more_than_the_leader_has_stays_until_there_is_another_one() -> None:
+async def test_snapshot_that_cannot_be_truncated_stays_until_another_arrives() -> None:
     """Without it the server would have nothing, and others may count on what it has of former epochs."""
     leader, disk = await written(), MemoryDisk()
     replica = opened(disk)
     zxid = leader.last_zxid
-    replica.restore(zxid, leader.picture()())
-    with pytest.raises(ProtocolError, match="a snapshot has more"):
+    replica.install_snapshot(zxid, leader.capture_snapshot()())
+    with pytest.raises(ProtocolError, match="cannot truncate its snapshot"):
         replica.truncate(zxid - 1)
     for each in (replica, opened(disk.after_crash())):
         assert each.database.tree.nodes == leader.database.tree.nodes
-    following = Following(2, 5, 4, zxid, needs_snapshot=replica.needs_snapshot)
-    (answer,) = following.received(Packet(Kind.LEADER_INFO, 5 << 32))
-    assert answer == Send(pack(Packet(Kind.ACK_EPOCH, 0, INT.pack(-1))))
+    replica.accept_epoch(5)
+    follower = Follower(2, replica)
+    (answer,) = follower.receive(Packet(PacketType.LEADER_INFO, 5 << 32))
+    assert answer == Send(pack(Packet(PacketType.ACK_EPOCH, 0, INT.pack(-1))))
     with pytest.raises(ProtocolError, match="instead of a snapshot"):
-        following.received(Packet(Kind.DIFF, zxid))
+        follower.receive(Packet(PacketType.DIFF, zxid))
 
 
-async def test_a_log_is_cut_back_to_where_the_leader_s_ends() -> None:
+async def test_truncation_spans_log_files() -> None:
     disk = MemoryDisk()
     replica = opened(disk)
     for number in range(6):
@@ -114,20 +117,20 @@ async def test_a_log_is_cut_back_to_where_the_leader_s_ends() -> None:
 @pytest.mark.parametrize(
     "stream",
     [
-        INT.pack(Kind.PROPOSAL) + LONG.pack(1) + INT.pack(1 << 30),
-        INT.pack(Kind.PROPOSAL) + LONG.pack(1) + INT.pack(-2),
-        INT.pack(Kind.PING) + LONG.pack(1) + NULL + INT.pack(1 << 20),
-        pack(Packet(Kind.SNAP, 1)) + INT.pack(-5),
-        pack(Packet(Kind.SNAP, 1)) + bytes(8) + INT.pack(1 << 30),
+        INT.pack(PacketType.PROPOSAL) + LONG.pack(1) + INT.pack(1 << 30),
+        INT.pack(PacketType.PROPOSAL) + LONG.pack(1) + INT.pack(-2),
+        INT.pack(PacketType.PING) + LONG.pack(1) + NULL + INT.pack(1 << 20),
+        pack(Packet(PacketType.SNAP, 1)) + INT.pack(-5),
+        pack(Packet(PacketType.SNAP, 1)) + bytes(8) + INT.pack(1 << 30),
     ],
 )
-def test_lengths_are_judged_before_anything_is_gathered(stream: bytes) -> None:
+def test_invalid_lengths_are_rejected_before_buffering(stream: bytes) -> None:
     with pytest.raises(ProtocolError):
         list(PacketReader().feed(stream))
 
 
 def test_a_notification_of_each_format_is_understood() -> None:
-    notification = Notification(State.LEADING, 3, 5 << 32 | 1, 7, 5)
+    notification = Notification(PeerState.LEADING, 3, 5 << 32 | 1, 7, 5)
     raw = packets.pack_notification(notification)[4:]
     assert packets.parse_notification(raw) == notification
     assert packets.parse_notification(raw[:28]) == notification
@@ -135,13 +138,13 @@ def test_a_notification_of_each_format_is_understood() -> None:
         packets.parse_notification(raw[:20])
 
 
-def test_numbers_behind_which_there_are_no_others_are_refused() -> None:
+def test_rounds_and_epochs_without_a_successor_are_rejected() -> None:
     """The next round, and the next epoch, have to fit into what is sent."""
-    last = Notification(State.LOOKING, 1, 0, (1 << 63) - 1, 0)
+    last = Notification(PeerState.LOOKING, 1, 0, (1 << 63) - 1, 0)
     with pytest.raises(ProtocolError):
         packets.parse_notification(packets.pack_notification(last)[4:])
     with pytest.raises(ProtocolError):
-        packets.sender_of(packets.follower_info(1, (1 << 31) - 1))
+        packets.parse_follower_info(packets.follower_info(1, (1 << 31) - 1))
 
 
 def test_a_snapshot_file_is_a_header_around_what_is_sent() -> None:

@@ -8,12 +8,12 @@ from typing import Any
 import trio
 import trio.testing
 
-from zk.ensemble import line
-from zk.ensemble.line import Line
+from zk.ensemble import peer_link
+from zk.ensemble.peer_link import PeerLink
 
 
 class Reader:
-    """A transport whose other end reads `room` bytes when it is asked to. copied: bytes of what was given to `send`."""
+    """A transport whose other end reads `room` bytes when it is asked to."""
 
     def __init__(self) -> None:
         self.room = 0
@@ -49,50 +49,52 @@ class Reader:
             pass
 
 
-def line_to(reader: Any) -> Line:
-    return Line(reader, lambda _: None, lambda: False, lambda: None)
+def link_to(reader: Any) -> PeerLink:
+    return PeerLink(reader, lambda _: None, lambda: False, lambda: None)
 
 
 async def run_blocking(work: Callable[[], None]) -> None:
     work()
 
 
-async def test_who_reads_slowly_has_the_rest_told_where_room_is_told_only_after_a_send_without_any() -> None:
+async def test_partial_send_is_retried_until_the_socket_reports_no_space() -> None:
     reader = Reader()
-    sending = line_to(reader)
-    sending.put(b"x" * 3000)
+    sending = link_to(reader)
+    sending.send(b"x" * 3000)
     reader.turn(1000)
     assert reader.was_full
     reader.turn(5000)
     assert reader.taken == b"x" * 3000
 
 
-async def test_a_snapshot_is_not_copied_whenever_a_bit_of_it_was_read(monkeypatch: Any) -> None:
-    """And is no reason to take the other one for dead, however large it is."""
-    monkeypatch.setattr(line, "MAX_UNSENT_BYTES", 50_000)
+async def test_snapshot_is_not_copied_after_partial_sends(monkeypatch: Any) -> None:
+    """Its size does not count against the limit for a peer that has stopped reading, either."""
+    monkeypatch.setattr(peer_link, "MAX_UNSENT_BYTES", 50_000)
     snapshot = bytes(1_000_000)
     reader = Reader()
-    sending = line_to(reader)
+    sending = link_to(reader)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sending.run, run_blocking)
-        sending.put(b"first")
-        sending.put(lambda: snapshot)
+        sending.send(b"first")
+        sending.send(lambda: snapshot)
         reader.turn(100)
         await trio.testing.wait_all_tasks_blocked()
         for number in range(10):
-            sending.put(b"%d" % number)
+            sending.send(b"%d" % number)
             reader.turn(10_000)
         assert not reader.is_closed
         assert all(each.obj is snapshot for each in reader.calls[1:] if isinstance(each, memoryview))
         reader.turn(2_000_000)
         assert reader.taken == b"first" + snapshot + b"0123456789"
-        sending.end()
+        sending.close()
 
 
-async def test_a_leader_is_not_silent_while_this_server_s_disk_takes_its_time(autojump_clock: Any) -> None:
+async def test_time_spent_waiting_for_the_disk_does_not_count_as_silence_of_the_peer(
+    autojump_clock: Any,
+) -> None:
     is_held = True
     reader: Any = Reader()
-    following = Line(reader, lambda _: None, lambda: is_held, lambda: None)
+    following = PeerLink(reader, lambda _: None, lambda: is_held, lambda: None)
     await trio.sleep(100)
     assert following.heard_at() == trio.current_time()
     is_held = False

@@ -1,0 +1,71 @@
+"""`pykbroker serve` for a node with `process.roles=controller`: it stores the metadata and runs no broker."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, until_ended
+from pykbroker.log.log_dir_owner import formatted_for, read_meta_properties
+from pykbroker.machine.announcing import SWITCH_INTERVAL_S
+from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
+from pykbroker.machine.world import World, machine
+from pykbroker.process import run_loop
+from pykbroker.protection import controller_network_of
+from pykbroker.server.cluster.broker_stores import (
+    check_configured_cluster_id,
+    open_database,
+    opening,
+    refuse_quorum_member,
+    serve_only_voter,
+)
+from pykbroker.server.cluster.voter import QuorumVoter, committed_cluster_id
+
+if TYPE_CHECKING:
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import QuorumPlan
+    from pykbroker.config.paths import DataPaths
+    from pykbroker.server.cluster.controller_network import ControllerNetwork
+
+
+def run_controller(config: BrokerConfig, plan: QuorumPlan, paths: DataPaths, ready_fd: int | None) -> int:
+    """Run until a signal arrives or the disk fails, and return the exit code. Raise StartError."""
+    if plan.server_id is None:
+        with awaited_end() as exit_codes:
+            return exit_codes.get()
+    raise_open_files_limit()
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    world = machine()
+    network = controller_network_of(config, plan, world)
+    network.bind()
+    if not plan.is_ensemble_member:
+        return run_loop(_run_single, config, network, world, paths.store_dir, ready_fd)
+    formatted = formatted_for(read_meta_properties(world.files, paths.log_dirs[0]))
+    voter = QuorumVoter(
+        config, network, paths.store_dir, world, config.text("pykbroker.cluster.id") or formatted
+    )
+    ready_line = "is a controller on", paths.store_dir
+    return run_loop(until_ended, ready_line, network.sockets[0], ready_fd, voter.run, None, "controller")
+
+
+async def _run_single(
+    config: BrokerConfig, network: ControllerNetwork, world: World, directory: str, ready_fd: int | None
+) -> int:
+    """Serve the metadata as the only voter."""
+    with opening(directory):
+        refuse_quorum_member(world.files, directory)
+        database = open_database(directory, world, "always")
+    database.snapshot_every = SNAPSHOT_EVERY
+
+    async def maintain() -> OSError | None:
+        await database.run()
+        return database.failure
+
+    try:
+        check_configured_cluster_id(config, committed_cluster_id(database.tree), directory)
+        serve = partial(serve_only_voter, database, world, network)
+        ready_line = "zookeeper is ready on", directory
+        return await until_ended(ready_line, network.sockets[0], ready_fd, maintain, serve, "controller")
+    finally:
+        await database.close()

@@ -1,0 +1,54 @@
+"""Warnings about ports that expose the metadata of a cluster whose other listeners are secured."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pykbroker.config.authorizer import authorizer_of
+from pykbroker.config.broker import LISTENER_PREFIX, BrokerConfig
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.config.listeners import ListenerAddress
+from pykbroker.config.loading import listeners_of
+
+EXPOSED = "can read and change all cluster metadata, including SCRAM credentials and ACLs"
+
+
+def exposure_warnings(
+    config: BrokerConfig, controller_listeners: Sequence[ListenerAddress], zookeeper_listen: str | None
+) -> Iterator[str]:
+    """Yield one warning for each metadata port without authentication, if the settings ask for security anywhere."""
+    if not _asks_for_security(config, controller_listeners):
+        return
+    for listener in controller_listeners:
+        if listener.protocol == "PLAINTEXT":
+            problem = "is PLAINTEXT"
+            fix = f"map {listener.name} to SSL or SASL_SSL in listener.security.protocol.map"
+        elif listener.protocol == "SSL" and _accepts_anonymous(config, listener):
+            problem = "does not require a client certificate"
+            fix = f"set {LISTENER_PREFIX}{listener.name.lower()}.ssl.client.auth=required"
+        else:
+            continue
+        yield f"The controller listener {listener} {problem}: any client that reaches it {EXPOSED}; {fix}"
+    if zookeeper_listen is not None:
+        yield (
+            f"--zookeeper-listen {zookeeper_listen} has no authentication: any client that reaches it {EXPOSED};"
+            " use a controller listener with SSL or SASL_SSL instead"
+        )
+
+
+def _asks_for_security(config: BrokerConfig, controller_listeners: Sequence[ListenerAddress]) -> bool:
+    listeners = *listeners_of(config), *controller_listeners
+    prefixes = tuple(f"{LISTENER_PREFIX}{each.name.lower()}." for each in controller_listeners)
+    return (
+        authorizer_of(config) is not None
+        or config.is_set("sasl.mechanism.controller.protocol")
+        or any(each.protocol != "PLAINTEXT" for each in listeners)
+        or any(name.startswith(prefixes) and (".ssl." in name or ".sasl." in name) for name in config.given)
+    )
+
+
+def _accepts_anonymous(config: BrokerConfig, listener: ListenerAddress) -> bool:
+    if ListenerSettings(config, listener.name).text("ssl.client.auth") == "required":
+        return False
+    authorizer = authorizer_of(config)
+    return authorizer is None or authorizer.is_open or "User:ANONYMOUS" in authorizer.super_users

@@ -1,0 +1,216 @@
+"""One of several voters that store the cluster metadata: a server of an ensemble (zk/ensemble) on the controller listeners.
+
+The node's own broker connects to the voters like any other broker. So there is a single path to the metadata, and a broker
+keeps running while its own voter catches up.
+
+Kafka counterpart: KafkaRaftManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import trio
+
+from pykbroker.core.cluster import znodes
+from pykbroker.errors import ExitCode, StartError
+from pykbroker.log.znodes_copy import Count
+from pykbroker.machine.files import move_directory
+from pykbroker.program_log import get_logger
+from pykbroker.server.cluster.broker_stores import (
+    MOST_OPERATIONS,
+    check_configured_cluster_id,
+    open_database,
+    opening,
+)
+from pykbroker.server.cluster.ensemble_store import NOTES, EnsembleStore
+from pykbroker.server.cluster.voter_membership import Membership, check_change
+from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
+from zk.ensemble.identity import PeerIdentity
+from zk.ensemble.not_serving import reject_client
+from zk.ensemble.peer_log import describe
+from zk.ensemble.quorum_peer import QuorumPeer
+from zk.ensemble.replica import CURRENT_EPOCH_FILE, Replica
+from zk.ensemble.shared_port import PeekedStream, SharedPort
+from zk.ensemble.term import PeerIo
+from zk.errors import CorruptStore, StoreOpenError
+from zk.server import Limits
+from zk.storage import DATA_NAME
+from zk.transport import Polled
+
+if TYPE_CHECKING:
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.machine.files import Files
+    from pykbroker.machine.poller import Poller
+    from pykbroker.machine.threads import Threads
+    from pykbroker.machine.world import World
+    from pykbroker.server.cluster.controller_network import ControllerNetwork
+    from zk.ensemble.servers import QuorumServer
+    from zk.tree import Tree
+
+logger = get_logger(__name__)
+
+# A quorum replaces a silent leader soon after `silence_s`. Only then do the sessions of lost brokers start to expire
+# (ELECTION_MS in config/kraft_quorum.py).
+TIMEOUTS = Timeouts(tick_s=1.0, init_s=15.0, sync_s=5.0, silence_s=2.0)
+# Sessions last 2 to 20 ticks, so a broker may ask for a fifth of this voter's session timeout, or for twice as much.
+TICKS_PER_SESSION = 10
+
+
+class QuorumVoter:
+    """This node's voter. The constructor opens its directory, and `run` closes it at the end.
+
+    Args:
+        cluster_id: The cluster ID according to the node's log directories or settings, if they have one.
+
+    Raises:
+        StartError: The directory cannot be used, or belongs to another node or voter set.
+    """
+
+    def __init__(
+        self,
+        config: BrokerConfig,
+        network: ControllerNetwork,
+        directory: str,
+        world: World,
+        cluster_id: str | None,
+    ) -> None:
+        plan = network.plan
+        assert plan.server_id is not None
+        self.peer: QuorumPeer | None = None  # Set by `run`.
+        self._network, self._world, self._expected_cluster_id = network, world, cluster_id
+        self._membership = Membership(config.integer("broker.id"), tuple(each.id for each in plan.voters))
+        self.replica = self._open_replica(directory)
+        try:
+            check_change(self.replica.stored_membership, self._membership, directory)
+            check_configured_cluster_id(config, committed_cluster_id(self.replica.database.tree), directory)
+        except StartError:
+            self.replica.database.storage.close()
+            raise
+        servers = {
+            server_id: ServerAddress(
+                voter.host,
+                voter.port,
+                voter.port,
+                f"voter {voter}" if voter.id is None else f"node {voter.id}",
+            )
+            for server_id, voter in enumerate(plan.voters, 1)
+        }
+        tick_ms = max(int(plan.settings["zookeeper.session.timeout.ms"]) // TICKS_PER_SESSION, 1)
+        limits = Limits(tick_ms=tick_ms, max_connections_per_ip=0, max_operations=MOST_OPERATIONS)
+        self._ensemble = EnsembleConfig(plan.server_id, servers, TIMEOUTS, limits)
+
+    def _open_replica(self, directory: str) -> Replica:
+        try:
+            with opening(directory):
+                open_own = partial(open_database, directory, self._world, "always")
+                return Replica(self._world.files, open_own, membership=self._membership.encode())
+        except StartError as error:
+            if not isinstance(error.__cause__, CorruptStore):
+                raise
+            fix = f"move {directory} away, and this node copies the metadata from the other voters"
+            raise StartError(f"{error.__cause__}. Or {fix}", ExitCode.DATAERR) from None
+
+    def _identity(self) -> PeerIdentity:
+        cluster_id = committed_cluster_id(self.replica.database.tree) or self._expected_cluster_id
+        return PeerIdentity(self._ensemble.server_id, *self._membership, cluster_id)
+
+    async def run(self) -> OSError | None:
+        """Take part in the quorum until cancelled, or until a flush fails and its error is returned. Raise StartError."""
+        network, replica = self._network, self.replica
+        poller = self._world.network.new_poller(self._world.clock)
+        worker = self._world.threads.worker(poller)
+        port = SharedPort(network.listeners)
+
+        async def serve(server: QuorumServer | None) -> None:
+            if server is None:
+                await trio.serve_listeners(reject_client, [port.clients])
+            else:
+                await server.run([port.clients])
+
+        start_blocking = None if worker is None else worker.start
+        io = PeerIo(
+            partial(network.connect_peer, poller), partial(self._polled, poller), serve, start_blocking
+        )
+        peer = self.peer = QuorumPeer(self._ensemble, replica, io, self._identity)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(poller.run)
+                nursery.start_soon(network.run, poller, lambda: replica.database.tree)
+                nursery.start_soon(port.run)
+                await peer.run(port.election, port.quorum)
+                nursery.cancel_scope.cancel()
+        except* StoreOpenError as group:
+            raise StartError(describe(group), ExitCode.DATAERR) from None
+        finally:
+            if worker is not None:
+                worker.close()
+            await replica.database.close()
+            network.close()
+        return replica.database.failure
+
+    def _polled(self, poller: Poller, stream: trio.abc.Stream) -> Polled:
+        detach = self._network.detach
+        return Polled(
+            stream.for_poller(detach) if isinstance(stream, PeekedStream) else detach(stream), poller
+        )
+
+
+def committed_cluster_id(tree: Tree) -> str | None:
+    """Return the cluster ID in a voter's znodes, if it is certainly committed.
+
+    An uncommitted ID can still be truncated and replaced with another. A broker registers only after the commit.
+    """
+    node, brokers = tree.nodes.get(znodes.CLUSTER_ID), tree.nodes.get(znodes.BROKER_IDS)
+    if node is not None and brokers is not None and brokers.cversion:
+        with suppress(znodes.MalformedZnode):
+            return znodes.parse_cluster_id(node.data)
+    return None
+
+
+class VoterStore(EnsembleStore):
+    """The metadata store of a broker whose node is also a voter.
+
+    The voter has its own event loop, so that the other voters never wait for the broker's work.
+    """
+
+    def __init__(self, voter: QuorumVoter, threads: Threads, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.voter, self._threads = voter, threads
+
+    async def now_ms(self) -> int | None:
+        """Return the quorum leader's time, or None if this node is the leader: its own clock is no second opinion."""
+        now_ms, peer = await super().now_ms(), self.voter.peer
+        return None if peer is not None and peer.is_leader else now_ms
+
+    async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
+        failure = None
+
+        async def run_voter() -> None:
+            nonlocal failure
+            failure = await self._threads.run_apart(self.voter.run)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run_voter)
+            await super().run(lost)
+            nursery.cancel_scope.cancel()
+        return failure
+
+
+def set_aside_standalone_metadata(files: Files, directory: str, noted: Count, now_ms: int) -> None:
+    """Rename metadata that this node stopped using when it joined a cluster, so that it cannot win an election.
+
+    Args:
+        noted: What the log directories have recorded about the metadata that the broker used last.
+    """
+    data = f"{directory}/{DATA_NAME}"
+    if noted.kind == NOTES and files.exists(data) and not files.exists(f"{data}/{CURRENT_EPOCH_FILE}"):
+        kept = f"{directory}.former-{now_ms}"
+        move_directory(files, directory, kept)
+        logger.warning(
+            "Moved %s to %s: it holds metadata from before this node joined its cluster", directory, kept
+        )

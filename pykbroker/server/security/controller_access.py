@@ -1,0 +1,96 @@
+"""The credentials and ACLs that a controller listener checks, read from the voter's own copy of the metadata.
+
+A voter has to authenticate its peers before there is a quorum, so it cannot ask one. Its copy can be empty or outdated. Only
+`super.users` and static credentials work regardless, as in Kafka.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+from pykbroker.config.authorizer import authorizer_of
+from pykbroker.core.cluster import znodes
+from pykbroker.core.security import acl_znodes
+from pykbroker.core.security.acls import EVERYTHING, LITERAL, PREFIXED, Acls, Decisions, Pattern
+from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.core.security.scram import HASHES, salt_of, stored_credential
+from pykbroker.server.security.first_users import SALT_BYTES, SETTING, wanted_users
+from pykbroker.server.security.offered_mechanisms import Accounts
+
+if TYPE_CHECKING:
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.core.security.principals import Principal
+    from pykbroker.machine.world import World
+    from zk.tree import Tree
+
+CLUSTER_NAME = "kafka-cluster"
+CLUSTER_PATTERNS = (
+    Pattern(Kind.CLUSTER, CLUSTER_NAME, LITERAL),
+    Pattern(Kind.CLUSTER, EVERYTHING, LITERAL),
+    *(Pattern(Kind.CLUSTER, CLUSTER_NAME[:length], PREFIXED) for length in range(1, len(CLUSTER_NAME) + 1)),
+)
+"""Every pattern that can match the cluster resource."""
+
+
+class ControllerAccess:
+    """Look up SCRAM credentials and decide CLUSTER_ACTION.
+
+    Attributes:
+        tree: Returns the voter's current znodes. It is set before the first connection is accepted.
+    """
+
+    tree: Callable[[], Tree]
+
+    def __init__(self, config: BrokerConfig, world: World) -> None:
+        self._world = world
+        self._authorizer = authorizer_of(config)
+        self._initial_passwords = wanted_users(config.text(SETTING) or "")
+        self._initial_credentials: dict[str, dict[str, str]] = {}
+        self._acls = Acls()
+        self._parsed: dict[Pattern, bytes | None] = {}  # The znode data from which `_acls` was built.
+        secret = world.clock.random_bytes(32)
+        self.accounts = Accounts(self._scram_credentials, lambda: secret, lambda token_id: None)
+
+    def derive_initial_credentials(self) -> None:
+        """Derive the SCRAM credentials of pykbroker.create.users. This takes milliseconds per user."""
+        for name, password in self._initial_passwords.items():
+            salt = salt_of(self._world.clock.random_bytes(SALT_BYTES))
+            self._initial_credentials[name] = {
+                each: stored_credential(password, each, salt) for each in HASHES
+            }
+
+    def _scram_credentials(self, user: str) -> Mapping[str, str]:
+        """Return a user's stored credentials, or those of pykbroker.create.users until the brokers have stored them."""
+        path = znodes.config_path(f"users/{znodes.sanitize(user)}")
+        nodes = self.tree().nodes
+        node, parent = nodes.get(path), nodes.get(znodes.config_path("users"))
+        if node is None:
+            # The parent counts all users that were ever created, so a deleted user does not regain access.
+            is_bootstrapping = parent is None or parent.cversion < len(self._initial_credentials)
+            return self._initial_credentials.get(user, {}) if is_bootstrapping else {}
+        try:
+            return znodes.parse_config(path, node.data)
+        except znodes.MalformedZnode:
+            return {}
+
+    def allows_cluster_action(self, principal: Principal, host: str) -> bool:
+        settings = self._authorizer
+        if settings is None:
+            return True
+        self._refresh_acls()
+        decisions = Decisions(self._acls, settings.super_users, settings.is_open)
+        operations = decisions.rights(str(principal), host, Kind.CLUSTER, CLUSTER_NAME)
+        return bool(operations >> AclOperation.CLUSTER_ACTION & 1)
+
+    def _refresh_acls(self) -> None:
+        nodes = self.tree().nodes
+        for pattern in CLUSTER_PATTERNS:
+            path = acl_znodes.path_of(pattern)
+            data = nodes[path].data if path in nodes else None
+            if data is not self._parsed.get(pattern):
+                self._parsed[pattern] = data
+                try:
+                    self._acls.put(pattern, acl_znodes.parse_acls(path, data))
+                except znodes.MalformedZnode:  # The unreadable ACLs may include a denial.
+                    self._acls.put(pattern, acl_znodes.NOBODY)

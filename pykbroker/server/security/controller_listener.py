@@ -1,0 +1,225 @@
+"""A controller listener with TLS, SASL or both. `accept` returns only connections that are authenticated and authorized.
+
+Elections, replication and metadata clients all use these connections, so one check covers them. The check is repeated
+while a connection is in use: it is closed when its principal loses CLUSTER_ACTION or its SASL session expires. The peer
+then reconnects, because ZooKeeper's protocol cannot re-authenticate.
+"""
+
+from __future__ import annotations
+
+import errno
+import math
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+import trio
+
+from pykbroker.core.security.principals import ANONYMOUS, Principal
+from pykbroker.machine.transport_stream import TransportStream
+from pykbroker.program_log import Repetitions, get_logger
+from pykbroker.server.net.handshakes import Handshakes
+from pykbroker.server.net.newcomers import Newcomers
+from pykbroker.server.security.controller_sasl import AccessDenied, authenticate
+
+if TYPE_CHECKING:
+    from pykbroker.config.listeners import ListenerAddress
+    from pykbroker.machine.network import ListeningSocket
+    from pykbroker.machine.poller import Poller
+    from pykbroker.machine.transport import Buffer, Stored, Transport
+    from pykbroker.machine.world import World
+    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.security.controller_access import ControllerAccess
+    from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
+
+logger = get_logger(__name__)
+
+MAX_UNAUTHENTICATED = 512  # A further connection replaces the oldest one that has not authenticated.
+ACCEPT_RETRY_S = 0.1
+RECHECK_S = 1.0
+LINES_PER_HOST = 10
+
+
+class SecureControllerListener(trio.abc.Listener[trio.abc.Stream]):
+    """One controller listener. `run` must be running while connections are accepted.
+
+    Args:
+        own_principal: Returns the principal of this node's certificate. A peer with the same principal needs no ACL: in a
+            working Kafka cluster that principal has CLUSTER_ACTION anyway.
+    """
+
+    def __init__(
+        self,
+        address: ListenerAddress,
+        socket: ListeningSocket,
+        world: World,
+        access: ControllerAccess,
+        tls: ListenerTls | None,
+        sasl: OfferedMechanisms | None,
+        own_principal: Callable[[], Principal | None],
+    ) -> None:
+        self._address, self._socket, self._world = address, socket, world
+        self._access, self._tls, self._sasl, self._own_principal = access, tls, sasl, own_principal
+        self._sender, self._receiver = trio.open_memory_channel[trio.abc.Stream](0)
+        self._unauthenticated = Newcomers(world.clock)
+        self._rejections = Repetitions(world.clock.monotonic_ms)
+        self._lines = Repetitions(world.clock.monotonic_ms, freely=LINES_PER_HOST)
+
+    async def accept(self) -> trio.abc.Stream:
+        return await self._receiver.receive()
+
+    async def aclose(self) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async def run(self, poller: Poller) -> None:
+        """Accept and check connections until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._unauthenticated.run)
+            if self._sasl is not None:
+                nursery.start_soon(self._sasl.run)
+
+            def admit(transport: Transport, principal: Principal) -> None:
+                nursery.start_soon(self._admit, poller, transport, principal)
+
+            handshakes = self._tls and Handshakes(
+                self._address.name,
+                self._tls,
+                self._unauthenticated,
+                poller,
+                self._world.threads,
+                self._world.clock,
+                admit,
+                self._address.protocol,
+            )
+            try:
+                while True:
+                    transport = await self._accept_transport()
+                    if handshakes:
+                        handshakes.expect(transport, nursery.start_soon)
+                    else:
+                        admit(transport, ANONYMOUS)
+            except trio.ClosedResourceError:  # The node is stopping.
+                pass
+            finally:
+                nursery.cancel_scope.cancel()
+                self._unauthenticated.make_room(len(self._unauthenticated))
+
+    async def _accept_transport(self) -> Transport:
+        while True:
+            try:
+                transport = self._world.network.for_poller(await self._socket.accept())
+            except OSError:  # The process is out of file descriptors, or the client has already disconnected.
+                self._unauthenticated.make_room(1)
+                await trio.sleep(ACCEPT_RETRY_S)
+                continue
+            if len(self._unauthenticated) >= MAX_UNAUTHENTICATED:
+                self._unauthenticated.make_room(1)
+            return transport
+
+    async def _admit(self, poller: Poller, transport: Transport, principal: Principal) -> None:
+        """Finish the checks after the TLS handshake, if any, and hand the connection to `accept`."""
+        host, number = transport.peer_host, transport.fileno()
+        guarded = GuardedTransport(transport)
+        stream: TransportStream | None = TransportStream(guarded, poller)
+        assert stream is not None
+        try:
+            with trio.CancelScope() as scope:
+                self._unauthenticated.enter(number, partial(_cancel, scope))
+                expires_at = math.inf
+                if self._sasl is None:
+                    self._authorize(host, principal)
+                else:
+                    authorize = partial(self._authorize, host)
+                    mechanism, result = await authenticate(stream, self._sasl, self._world.threads, authorize)
+                    principal = result.principal
+                    expires_at = self._session_deadline(self._sasl, mechanism, result.expires_ms)
+                guarded.check = partial(self._recheck, host, principal, expires_at)
+                await self._sender.send(stream)
+                stream = None
+        except AccessDenied as error:
+            self._log_rejection(host, error)
+        except trio.BrokenResourceError:
+            pass
+        except Exception:
+            logger.exception(
+                "Closing a connection from %s to the controller listener after an internal error", host
+            )
+        finally:
+            self._unauthenticated.leave(number)
+            if stream is not None:
+                stream.close()
+
+    def _authorize(self, host: str, principal: Principal) -> None:
+        is_own = self._sasl is None and principal == self._own_principal()
+        if not is_own and not self._access.allows_cluster_action(principal, host):
+            fix = "add it to super.users if it is a node of this cluster"
+            if principal == ANONYMOUS:
+                fix = f"set listener.name.{self._address.name.lower()}.ssl.client.auth=required to identify nodes"
+            raise AccessDenied(f"{principal} lacks CLUSTER_ACTION (CLUSTER_AUTHORIZATION_FAILED); {fix}")
+
+    def _session_deadline(self, sasl: OfferedMechanisms, mechanism: str, expires_ms: int | None) -> float:
+        """Return when a SASL session ends. It ends up to a fifth early, so that the voters do not all reconnect at once."""
+        clock = self._world.clock
+        lifetime_ms = sasl.settings(mechanism).integer("connections.max.reauth.ms") or math.inf
+        if expires_ms is not None:
+            lifetime_ms = min(lifetime_ms, expires_ms - clock.now_ms())
+        return trio.current_time() + lifetime_ms / 1000 * (1 - clock.random_bytes(1)[0] / 255 / 5)
+
+    def _recheck(self, host: str, principal: Principal, expires_at: float) -> None:
+        if trio.current_time() >= expires_at:
+            raise ConnectionAbortedError(errno.ECONNABORTED, "its SASL session has expired")
+        try:
+            self._authorize(host, principal)
+        except AccessDenied as error:
+            self._log_rejection(host, error)
+            raise ConnectionAbortedError(errno.ECONNABORTED, str(error)) from None
+
+    def _log_rejection(self, host: str, error: AccessDenied) -> None:
+        count = self._rejections.count((host, str(error)))
+        if count and self._lines.count(host):
+            repeated = f" ({count} times)" if count > 1 else ""
+            logger.warning(
+                "Listener %s rejected a connection from %s: %s%s", self._address.name, host, error, repeated
+            )
+
+
+def _cancel(scope: trio.CancelScope) -> bool:
+    scope.cancel()
+    return True
+
+
+class GuardedTransport:
+    """A transport that calls `check` before it receives, at most once per `RECHECK_S`. The check may raise OSError."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.check: Callable[[], None] = lambda: None
+        self.peer_host, self.peer_port = transport.peer_host, transport.peer_port
+        self.local_host, self.local_port = transport.local_host, transport.local_port
+        self._transport = transport
+        self._next_check_at = 0.0
+
+    def _check_if_due(self) -> None:
+        now = trio.current_time()
+        if now >= self._next_check_at:
+            self.check()
+            self._next_check_at = now + RECHECK_S
+
+    def receive(self, limit: int) -> bytes | None:
+        self._check_if_due()
+        return self._transport.receive(limit)
+
+    def receive_into(self, target: memoryview) -> int | None:
+        self._check_if_due()
+        return self._transport.receive_into(target)
+
+    def send(self, buffers: Sequence[Buffer], size: int) -> int:
+        return self._transport.send(buffers, size)
+
+    def send_stored(self, stored: Stored, count: int) -> int:
+        return self._transport.send_stored(stored, count)
+
+    def fileno(self) -> int:
+        return self._transport.fileno()
+
+    def close(self) -> None:
+        self._transport.close()

@@ -1,0 +1,108 @@
+"""The server side of SASL on a controller listener: Kafka's SaslHandshake and SaslAuthenticate requests over a stream.
+
+The connection speaks ZooKeeper's protocol afterwards. server/peers/login.py is the client side.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+import trio
+
+from pykbroker.errors import shortened
+from pykbroker.server.security.mechanisms import LoginRefused, Success, run_step
+from wire.errors import ErrorCode, FrameError, WireError
+from wire.framing import LENGTH_BYTES, check_length, frame
+from wire.headers import RequestHeader, build_response_header, parse_request_header
+from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+
+if TYPE_CHECKING:
+    from pykbroker.core.security.principals import Principal
+    from pykbroker.machine.threads import Threads
+    from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
+
+VERSION = 1  # of both requests
+MAX_REQUEST_BYTES = 64 * 1024
+MAX_LOGGED_NAME = 100
+
+
+class AccessDenied(Exception):
+    """A peer may not use the controller listener. The text is for the log."""
+
+
+async def authenticate(
+    stream: trio.abc.Stream,
+    offered: OfferedMechanisms,
+    threads: Threads,
+    authorize: Callable[[Principal], None],
+) -> tuple[str, Success]:
+    """Run one SASL exchange, and return its mechanism and result.
+
+    Args:
+        authorize: Raises AccessDenied for a principal without permission. The peer then learns the reason.
+
+    Raises:
+        AccessDenied, BrokenResourceError
+    """
+    header, handshake = await _receive(stream, SaslHandshakeRequest)
+    mechanism, enabled = handshake.mechanism, offered.names
+    code = ErrorCode.NONE if mechanism in enabled else ErrorCode.UNSUPPORTED_SASL_MECHANISM
+    await _send(stream, header, SaslHandshakeResponse(error_code=code, mechanisms=enabled))
+    if code:
+        raise AccessDenied(
+            f"it uses the SASL mechanism {mechanism[:40]!r}, but only {', '.join(enabled)} is enabled"
+        )
+    exchange = offered.begin(mechanism)
+    while True:
+        header, request = await _receive(stream, SaslAuthenticateRequest)
+        try:
+            outcome = await run_step(exchange, bytes(request.auth_bytes), threads)
+            if isinstance(outcome, Success):
+                authorize(outcome.principal)
+        except LoginRefused as error:
+            await trio.sleep(offered.settings().integer("connection.failed.authentication.delay.ms") / 1000)
+            await _send_error(stream, header, ErrorCode.SASL_AUTHENTICATION_FAILED, error)
+            user = f" as {shortened(error.user, MAX_LOGGED_NAME)!r}" if error.user else ""
+            raise AccessDenied(f"{mechanism} authentication{user} failed: {error}") from None
+        except AccessDenied as error:
+            await _send_error(stream, header, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, error)
+            raise
+        message = outcome.answer if isinstance(outcome, Success) else outcome
+        await _send(stream, header, SaslAuthenticateResponse(auth_bytes=message))
+        if isinstance(outcome, Success):
+            return mechanism, outcome
+
+
+async def _receive(stream: trio.abc.Stream, expected: Any) -> tuple[RequestHeader, Any]:
+    try:
+        data = await _read(stream, check_length(await _read(stream, LENGTH_BYTES), MAX_REQUEST_BYTES))
+        header, start = parse_request_header(data)
+        if (header.key, header.version) == (expected.key, VERSION):
+            return header, expected.parse(VERSION, data, start)[0]
+    except (FrameError, WireError):
+        pass
+    raise AccessDenied(
+        "it did not authenticate with SASL; use the same security protocol for this listener on all nodes"
+    )
+
+
+async def _read(stream: trio.abc.Stream, count: int) -> bytes:
+    data = bytearray()
+    while len(data) < count:
+        piece = await stream.receive_some(count - len(data))
+        if not piece:
+            raise trio.BrokenResourceError
+        data += piece
+    return bytes(data)
+
+
+async def _send(stream: trio.abc.Stream, request: RequestHeader, response: Any) -> None:
+    kind: Any = SaslHandshakeResponse if request.key == SaslHandshakeRequest.key else SaslAuthenticateResponse
+    header = build_response_header(request.key, VERSION, request.correlation_id)
+    await stream.send_all(frame([header, *kind.build(VERSION, response)]))
+
+
+async def _send_error(stream: trio.abc.Stream, request: RequestHeader, code: int, error: Exception) -> None:
+    await _send(stream, request, SaslAuthenticateResponse(error_code=code, error_message=str(error)))

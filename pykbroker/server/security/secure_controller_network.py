@@ -1,0 +1,149 @@
+"""A node's controller network when a controller listener uses SSL, SASL_PLAINTEXT or SASL_SSL.
+
+Only the settings given at startup apply, because a voter needs them before it can read any dynamic ones.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+import trio
+
+from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.core.security.certificate_names import subject_of
+from pykbroker.core.security.principals import Principal
+from pykbroker.errors import ConfigError
+from pykbroker.machine import keystores
+from pykbroker.machine.files import DiskFiles
+from pykbroker.machine.transport_stream import TransportStream
+from pykbroker.server.cluster.controller_network import ControllerNetwork
+from pykbroker.server.net.new_certificates import NewCertificates
+from pykbroker.server.net.tls_settings import ListenerTls, client_context, identity_in, mapping_of
+from pykbroker.server.peers.login import brokers_login, log_in
+from pykbroker.server.peers.secured import LogIn, Secured, no_poller
+from pykbroker.server.security.controller_access import ControllerAccess
+from pykbroker.server.security.controller_listener import SecureControllerListener
+from pykbroker.server.security.mechanisms import MECHANISMS
+from pykbroker.server.security.offered_mechanisms import OfferedMechanisms
+
+if TYPE_CHECKING:
+    from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import QuorumPlan
+    from pykbroker.config.listeners import ListenerAddress
+    from pykbroker.machine.network import ListeningSocket
+    from pykbroker.machine.poller import Poller
+    from pykbroker.machine.transport import Transport
+    from pykbroker.machine.world import World
+    from zk.tree import Tree
+
+MECHANISM = "sasl.mechanism.controller.protocol"
+
+
+class ControllerTls(ListenerTls):
+    """The certificates of a controller listener that this node opens, and the principal of its own certificate."""
+
+    own_principal: Principal | None = None
+
+    def read(self, settings: ListenerSettings) -> None:
+        super().read(settings)
+        identity = identity_in(settings, self._files)
+        assert identity is not None, "a listener with TLS has a key"
+        name = mapping_of(settings)(subject_of(keystores.trusted_of_pem(identity.certificates)[0]))
+        self.own_principal = Principal("User", name) if isinstance(name, str) else None
+
+
+class ClientOnlyTls(ListenerTls):
+    """The certificates with which a node connects to voters, if it does not open that listener. It may have no key."""
+
+    def contexts(self, settings: ListenerSettings) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+        context = client_context(settings, self._files)
+        return context, context
+
+
+class SecureControllerNetwork(ControllerNetwork):
+    """A `ControllerNetwork` with TLS, SASL and authorization. The constructor raises ConfigError."""
+
+    def __init__(self, config: BrokerConfig, plan: QuorumPlan, world: World) -> None:
+        super().__init__(config, plan, world)
+        self._access = ControllerAccess(config, world)
+        self._tls: dict[str, ListenerTls] = {}
+        self._sasl: dict[str, OfferedMechanisms] = {}
+        outgoing, protocol = plan.outgoing
+        connects = "zookeeper.connect" in plan.settings
+        for each in plan.listeners:
+            uses_sasl = each.protocol.startswith("SASL_")
+            if each.protocol.endswith("SSL"):
+                settings = ListenerSettings(config, each.name)
+                is_outgoing = connects and each.name == outgoing
+                self._tls[each.name] = ControllerTls(settings, DiskFiles(), uses_sasl, is_outgoing)
+            if uses_sasl:
+                self._sasl[each.name] = OfferedMechanisms(
+                    each.name, lambda: config, self._access.accounts, world
+                )
+        self._client_tls: Callable[[], ssl.SSLContext] | None = None
+        if connects and protocol.endswith("SSL"):
+            if outgoing not in self._tls:
+                self._tls[outgoing] = ClientOnlyTls(ListenerSettings(config, outgoing), DiskFiles(), False)
+            self._client_tls = self._tls[outgoing].of_client
+        # The broker and the voter run on different loops, so they cannot share the state of an OAuth login.
+        uses_sasl = connects and protocol.startswith("SASL_")
+        self._broker_login = self._new_login() if uses_sasl else None
+        self._voter_login = self._new_login() if uses_sasl else None
+
+    def _new_login(self) -> LogIn:
+        config, listener, world = self._config, self.plan.outgoing[0], self._world
+        enabled = ListenerSettings(config, listener).listing("sasl.enabled.mechanisms")
+        mechanism = (config.text(MECHANISM) or "") if config.is_set(MECHANISM) or not enabled else enabled[0]
+        if mechanism not in MECHANISMS:
+            raise ConfigError(MECHANISM, mechanism, f"not supported; use one of {', '.join(MECHANISMS)}")
+        if listener in self._sasl and mechanism not in enabled:
+            fix = f"add it to listener.name.{listener.lower()}.sasl.enabled.mechanisms"
+            raise ConfigError(
+                MECHANISM, mechanism, f"listener {listener} enables only {', '.join(enabled)}; {fix}"
+            )
+        own = brokers_login(ListenerSettings(config, listener, mechanism), mechanism, world)
+        client_id = f"node-{config.integer('broker.id')}"
+        return lambda stream, host, port: log_in(stream, own, world.threads, host, port, client_id)
+
+    def _listener_on(
+        self, address: ListenerAddress, socket: ListeningSocket
+    ) -> trio.abc.Listener[trio.abc.Stream]:
+        if address.protocol == "PLAINTEXT":
+            return socket
+        tls = self._tls.get(address.name)
+        return SecureControllerListener(
+            address,
+            socket,
+            self._world,
+            self._access,
+            tls,
+            self._sasl.get(address.name),
+            lambda: tls.own_principal if isinstance(tls, ControllerTls) else None,
+        )
+
+    async def run(self, poller: Poller, tree: Callable[[], Tree]) -> None:
+        self._access.tree = tree
+        if self._sasl:
+            await self._world.threads.run(self._access.derive_initial_credentials)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.renew_certificates)
+            for listener in self.listeners:
+                if isinstance(listener, SecureControllerListener):
+                    nursery.start_soon(partial(listener.run, poller))
+
+    async def renew_certificates(self) -> None:
+        if self._tls:
+            await NewCertificates(self._tls, lambda: self._config, self._world.threads).run()
+
+    async def connect(self, host: str, port: int) -> trio.abc.Stream:
+        return await Secured(self._world, self._client_tls, self._broker_login, no_poller).connect(host, port)
+
+    async def connect_peer(self, poller: Poller, host: str, port: int) -> trio.abc.Stream:
+        secured = Secured(self._world, self._client_tls, self._voter_login, lambda: poller)
+        return TransportStream(await secured.reach(host, port), poller)
+
+    def detach(self, stream: trio.abc.Stream) -> Transport:
+        return stream.detach() if isinstance(stream, TransportStream) else super().detach(stream)

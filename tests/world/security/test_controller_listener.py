@@ -1,0 +1,285 @@
+"""Controller listeners enforce TLS, SASL and CLUSTER_ACTION for elections, replication and metadata clients."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+import pytest
+import trio
+import trustme
+
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.kraft_quorum import place_of
+from pykbroker.core.security.acls import ALLOW, Entry, Filter, Pattern
+from pykbroker.core.security.operations import AclOperation, Kind
+from pykbroker.errors import ConfigError
+from pykbroker.protection import controller_network_of
+from pykbroker.server.security import controller_listener
+from tests.world.voters import VotingCluster, voters, with_nodes
+from zk.client import ClientStore
+from zk.data import KeeperState
+from zk.ensemble import packets
+from zk.link import Connect
+
+AUTHORITY, STRANGER = (trustme.CA(key_type=trustme.KeyType.ECDSA) for _ in range(2))
+PREFIX = "listener.name.controller."
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS;User:node",
+}
+CLUSTER = Pattern(Kind.CLUSTER, "kafka-cluster")
+
+
+def certificate(name: str, authority: trustme.CA = AUTHORITY) -> dict[str, str]:
+    issued = authority.issue_cert(
+        *(f"b{each}" for each in range(5)), common_name=name, key_type=trustme.KeyType.ECDSA
+    )
+    return {
+        "ssl.keystore.key": issued.private_key_and_cert_chain_pem.bytes().decode(),
+        "ssl.truststore.certificates": AUTHORITY.cert_pem.bytes().decode(),
+        "ssl.principal.mapping.rules": "RULE:.*CN=([^,]*).*/$1/",
+    }
+
+
+def sasl(mechanism: str, user: str = "node", password: str = "n") -> dict[str, str]:
+    module, options = "scram.ScramLoginModule", f'username="{user}" password="{password}"'
+    if mechanism == "PLAIN":
+        module, options = "plain.PlainLoginModule", f'{options} user_node="n" user_eve="e"'
+    elif mechanism == "OAUTHBEARER":
+        module, options = "oauthbearer.OAuthBearerLoginModule", f'unsecuredLoginStringClaim_sub="{user}"'
+    return {
+        "sasl.mechanism.controller.protocol": mechanism,
+        f"{PREFIX}sasl.enabled.mechanisms": mechanism,
+        f"{PREFIX}{mechanism.lower()}.sasl.jaas.config": f"org.apache.kafka.common.security.{module} required {options};",
+        "pykbroker.create.users": 'node="n" eve="e"',
+    }
+
+
+def listener(protocol: str) -> dict[str, str]:
+    return {
+        "listeners": "PLAINTEXT://b{id}:9092,CONTROLLER://b{id}:9093",
+        "listener.security.protocol.map": f"PLAINTEXT:PLAINTEXT,CONTROLLER:{protocol}",
+    }
+
+
+MUTUAL_TLS = listener("SSL") | certificate("node") | {f"{PREFIX}ssl.client.auth": "required"}
+SECURED = {
+    "SSL": MUTUAL_TLS,
+    "SASL_PLAINTEXT PLAIN": listener("SASL_PLAINTEXT") | sasl("PLAIN"),
+    "SASL_PLAINTEXT OAUTHBEARER": listener("SASL_PLAINTEXT") | sasl("OAUTHBEARER"),
+    "SASL_SSL SCRAM": listener("SASL_SSL") | certificate("node") | sasl("SCRAM-SHA-256"),
+}
+
+
+def connector(nodes: VotingCluster, settings: Mapping[str, str]) -> Connect:
+    """Return how a broker-only node with these settings connects to voters."""
+    given = {
+        "broker.id": "9",
+        "process.roles": "broker",
+        **voters(0, 1, 2),
+        **settings,
+        "listeners": "PLAINTEXT://:9092",
+    }
+    config = BrokerConfig(given)
+    plan = place_of(config)
+    assert plan is not None
+    return controller_network_of(config, plan, nodes.world.host("client").world).connect
+
+
+def client_of(nodes: VotingCluster, settings: Mapping[str, str]) -> ClientStore:
+    return ClientStore(
+        "b0:9093",
+        timeout_ms=6_000,
+        random_bytes=nodes.world.clock.random_bytes,
+        connect=connector(nodes, settings),
+    )
+
+
+async def can_read(nodes: VotingCluster, settings: Mapping[str, str]) -> bool:
+    with trio.move_on_after(5):
+        async with client_of(nodes, settings).running() as client:
+            return bool((await client.get("/cluster/id"))[0])
+    return False
+
+
+async def gets_a_reply(nodes: VotingCluster, settings: Mapping[str, str], node: int, data: bytes) -> bool:
+    with trio.fail_after(15), suppress(OSError, trio.BrokenResourceError):
+        async with await connector(nodes, settings)(f"b{node}", 9093) as stream:
+            await stream.send_all(data)
+            return bool(await stream.receive_some())
+    return False
+
+
+@pytest.mark.parametrize("security", SECURED)
+@with_nodes(start=())
+async def test_secured_quorum_forms_and_survives_the_loss_of_its_leader(
+    nodes: VotingCluster, security: str
+) -> None:
+    nodes.overrides |= SECURED[security] | AUTHORIZER
+    nodes.node_overrides[3] = {"process.roles": "broker", "listeners": "PLAINTEXT://b3:9092"}
+    await nodes.start(0, 1, 2, 3)
+    await nodes.create("t")
+    leader = nodes.quorum_leader
+    nodes.kill(leader)
+    await nodes.produce("t", b"a")
+    await nodes.start(leader)
+    await nodes.until(lambda: len(nodes.brokers[3].metadata.image.brokers) == 4)
+    assert await can_read(nodes, SECURED[security])
+
+
+@pytest.mark.parametrize("ids", [(0,), (0, 1, 2)], ids=["one voter", "three voters"])
+@pytest.mark.parametrize("security", SECURED)
+@with_nodes(start=())
+async def test_unauthenticated_peer_gets_nothing(
+    nodes: VotingCluster, security: str, ids: tuple[int, ...]
+) -> None:
+    nodes.overrides |= SECURED[security] | voters(*ids)
+    await nodes.start(*ids)
+    assert await can_read(nodes, SECURED[security])
+    assert not await can_read(nodes, {})
+    node = nodes.quorum_leader or 0
+    other = (node + 1) % 3 + 1
+    identity = '{"server_id":%d,"node_id":%d,"voters":[0,1,2],"cluster_id":null}' % (other, other - 1)  # noqa: UP031
+    requests = [b"srvr"]
+    if len(ids) > 1:
+        requests += [
+            packets.pack_greeting(other, "a:1", identity),
+            packets.pack(packets.follower_info(other, 0)),
+        ]
+    for data in requests:
+        assert not await gets_a_reply(nodes, {}, node, data)
+        assert await gets_a_reply(nodes, SECURED[security], node, data)
+
+
+@pytest.mark.parametrize(
+    ("security", "wrong", "logged"),
+    [
+        ("SSL", {"ssl.keystore.key": ""}, "certificate"),
+        ("SSL", certificate("node", STRANGER), "certificate"),
+        ("SSL", certificate("eve"), "User:eve lacks CLUSTER_ACTION"),
+        ("SASL_PLAINTEXT PLAIN", sasl("PLAIN", password="wrong"), "PLAIN authentication as 'node' failed"),
+        ("SASL_PLAINTEXT PLAIN", sasl("PLAIN", "eve", "e"), "User:eve lacks CLUSTER_ACTION"),
+        ("SASL_PLAINTEXT PLAIN", sasl("SCRAM-SHA-256"), "only PLAIN is enabled"),
+        ("SASL_SSL SCRAM", sasl("SCRAM-SHA-256", password="wrong"), "authentication as 'node' failed"),
+        ("SASL_SSL SCRAM", sasl("SCRAM-SHA-256", "eve", "e"), "User:eve lacks CLUSTER_ACTION"),
+        ("SASL_SSL SCRAM", listener("SSL"), "did not authenticate with SASL"),
+    ],
+)
+@with_nodes(start=())
+async def test_peer_with_wrong_credentials_is_rejected_and_logged(
+    nodes: VotingCluster, caplog: pytest.LogCaptureFixture, security: str, wrong: dict[str, str], logged: str
+) -> None:
+    nodes.overrides |= SECURED[security] | AUTHORIZER | voters(0) | {"super.users": "User:node"}
+    await nodes.start(0)
+    assert not await can_read(nodes, SECURED[security] | wrong)
+    assert 1 <= sum("from client" in each and logged in each for each in caplog.messages) <= 2
+
+
+@with_nodes(MUTUAL_TLS | AUTHORIZER | {"super.users": "User:ANONYMOUS"})
+async def test_acl_grants_access_until_it_is_deleted(nodes: VotingCluster) -> None:
+    """The nodes are no super users here: they share a certificate."""
+    authorizer, settings = nodes.brokers[0].authorizer, MUTUAL_TLS | certificate("backup")
+    await authorizer.create([(CLUSTER, Entry("User:backup", "*", AclOperation.DESCRIBE, ALLOW))])
+    assert not await can_read(nodes, settings)
+    await authorizer.create([(CLUSTER, Entry("User:backup", "*", AclOperation.CLUSTER_ACTION, ALLOW))])
+    async with client_of(nodes, settings).running() as client:
+        await client.get("/cluster/id")
+        filters = [Filter(principal="User:backup")]
+        await authorizer.delete(filters, authorizer.concerned(filters))
+        await nodes.until(lambda: client.state is KeeperState.DISCONNECTED, 5)
+    assert not await can_read(nodes, settings)
+
+
+@with_nodes(SECURED["SASL_SSL SCRAM"])
+async def test_stored_scram_credentials_replace_the_initial_ones(nodes: VotingCluster) -> None:
+    eve = SECURED["SASL_SSL SCRAM"] | sasl("SCRAM-SHA-256", "eve", "e")
+    assert await can_read(nodes, eve)
+    await nodes.brokers[0].controller.configs.change("users/eve", lambda stored: {})
+    assert not await can_read(nodes, eve)
+
+
+@with_nodes(SECURED["SASL_PLAINTEXT PLAIN"] | {f"{PREFIX}connections.max.reauth.ms": "20000"})
+async def test_connections_end_with_their_sasl_sessions_and_nodes_reconnect(nodes: VotingCluster) -> None:
+    await nodes.create("t")
+    sessions = [each.store.session_id for each in nodes.brokers.values()]
+    async with client_of(nodes, SECURED["SASL_PLAINTEXT PLAIN"]).running() as client:
+        states: list[KeeperState] = []
+        await client.exists("/")
+        client.listen(states.append)
+        await trio.sleep(70)
+        assert states.count(KeeperState.DISCONNECTED) >= 3
+    await nodes.produce("t", b"a")
+    assert [each.store.session_id for each in nodes.brokers.values()] == sessions
+
+
+@pytest.mark.parametrize("security", ["SSL", "SASL_PLAINTEXT PLAIN"])
+@with_nodes(voters(0), start=())
+async def test_silent_connections_are_closed_and_do_not_keep_nodes_out(
+    nodes: VotingCluster, security: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(controller_listener, "MAX_UNAUTHENTICATED", 5)
+    nodes.overrides |= SECURED[security]
+    await nodes.start(0)
+    silent = [await nodes.network.connect("b0", 9093) for _ in range(20)]
+    with trio.fail_after(1):
+        assert not await silent[10].receive_some()
+    assert await can_read(nodes, SECURED[security])
+    with trio.fail_after(12):
+        assert not await silent[-1].receive_some()
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        (listener("SSL"), "needs a key and a certificate"),
+        (listener("SASL_PLAINTEXT"), "GSSAPI"),
+        (
+            SECURED["SASL_PLAINTEXT PLAIN"] | {"sasl.mechanism.controller.protocol": "SCRAM-SHA-256"},
+            "enables only PLAIN",
+        ),
+        (SECURED["SASL_PLAINTEXT PLAIN"] | sasl("PLAIN", user=""), "username"),
+    ],
+)
+@with_nodes(start=())
+async def test_incomplete_security_settings_stop_startup(
+    nodes: VotingCluster, settings: dict[str, str], message: str
+) -> None:
+    nodes.overrides |= settings
+    with pytest.raises(ConfigError, match=message):
+        nodes.new_broker(0)
+
+
+@with_nodes(MUTUAL_TLS | voters(0), start=[0])
+async def test_dynamic_setting_of_a_controller_listener_is_rejected(nodes: VotingCluster) -> None:
+    broker = nodes.brokers[0]
+    changed = broker.config.with_dynamic({f"{PREFIX}ssl.client.auth": "none"}, {})
+    with pytest.raises(ConfigError, match="only static settings"):
+        await broker.protection.check_change(broker.config, changed)
+
+
+@with_nodes(listener("PLAINTEXT"))
+async def test_running_cluster_moves_to_a_secured_listener_in_three_rolling_restarts(
+    nodes: VotingCluster,
+) -> None:
+    """These are the steps of the manual."""
+    both = certificate("node") | {
+        "listeners": "PLAINTEXT://b{id}:9092,CONTROLLER://b{id}:9093,SECURE://b{id}:9094",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SSL",
+        "listener.name.secure.ssl.client.auth": "required",
+    }
+    await nodes.create("t")
+    for step in (
+        both | {"controller.listener.names": "CONTROLLER,SECURE"},
+        voters(0, 1, 2, port=9094) | {"controller.listener.names": "SECURE,CONTROLLER"},
+        {"controller.listener.names": "SECURE", "listeners": "PLAINTEXT://b{id}:9092,SECURE://b{id}:9094"},
+    ):
+        nodes.overrides |= step
+        for node in range(3):
+            await nodes.stop(node)
+            with trio.fail_after(10):
+                await nodes.produce("t", b"x")
+            await nodes.start(node)
+            await nodes.until_in_sync("t")
+    assert len(await nodes.values("t")) >= 9
+    assert not await gets_a_reply(nodes, {}, 0, b"srvr")

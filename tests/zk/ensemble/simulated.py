@@ -1,0 +1,301 @@
+"""An ensemble of real `QuorumPeer`s in the memory world. Only the disks, the network and the clock are simulated."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial, wraps
+from typing import Any
+
+import trio
+
+from pykbroker.testing.disk import MemoryDisk, MemoryFile
+from pykbroker.testing.world import MemoryWorld
+from tests.world.in_memory import in_world
+from tests.zk.ensemble.invariants import DIRECTORY, Invariants
+from zk.client import ClientStore
+from zk.database import Database
+from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
+from zk.ensemble.identity import PeerIdentity
+from zk.ensemble.not_serving import reject_client
+from zk.ensemble.quorum_peer import QuorumPeer
+from zk.ensemble.replica import Replica
+from zk.ensemble.servers import QuorumServer
+from zk.ensemble.shared_port import PeekedStream, SharedPort
+from zk.ensemble.term import PeerIo
+from zk.server import Limits
+from zk.storage import DATA_NAME, MEMBER_NAME
+from zk.transport import Polled
+
+PORT = 2181
+TIMEOUTS = Timeouts(tick_s=0.5, init_s=4.0, sync_s=2.0, silence_s=1.0)
+LIMITS = Limits(tick_ms=500, max_connections_per_ip=0, max_operations=10)
+RESERVE_BYTES = 16 * 1024
+
+
+class ObservedFile(MemoryFile):
+    __slots__ = ()
+
+    def fsync(self) -> None:
+        self._disk.before("fsync")
+        super().fsync()
+
+
+class ObservedDisk(MemoryDisk):
+    """A disk that also calls `before` for fsync, and `before_rename` with the new path."""
+
+    before_rename: Callable[[str], None] = staticmethod(lambda path: None)
+
+    def open(self, path: str, *, create: bool = False, write: bool = True) -> MemoryFile:
+        super().open(path, create=create, write=write).close()
+        return ObservedFile(self, self.inode(path))
+
+    def rename(self, old: str, new: str) -> None:
+        self.before_rename(new)
+        super().rename(old, new)
+
+
+class Server:
+    """One machine of the ensemble. Tests may change its public attributes while it is stopped."""
+
+    def __init__(self, ensemble: Ensemble, server_id: int) -> None:
+        self.id, self.name = server_id, f"s{server_id}"
+        self.ensemble = ensemble
+        self.host = ensemble.world.host(self.name)
+        self.host.kill(ObservedDisk())
+        self.timeouts = TIMEOUTS
+        self.voters: Sequence[int] = range(1, ensemble.size + 1)
+        self.cluster_id: str | None = None
+        self.sends_identity = ensemble.has_provisional
+        self.before_file_operation: Callable[[str], None] = lambda kind: None
+        self.peer: QuorumPeer | None = None
+        self.replica: Replica
+        self.serving: QuorumServer | None = None
+        self._scope = trio.CancelScope()
+
+    @property
+    def disk(self) -> Any:
+        return self.host.disk
+
+    @property
+    def is_running(self) -> bool:
+        return self.peer is not None
+
+    @property
+    def is_leader(self) -> bool:
+        return self.serving is not None and self.serving.mode == "leader"
+
+    @property
+    def is_member(self) -> bool:
+        """Whether its disk durably says that it is a full member."""
+        return self.disk.after_crash().exists(f"{DIRECTORY}/{DATA_NAME}/{MEMBER_NAME}")
+
+    @property
+    def paths(self) -> set[str]:
+        return {path for path in self.replica.database.tree.nodes if not path.startswith("/zookeeper")} - {
+            "/"
+        }
+
+    def open_database(self, **arguments: Any) -> Database:
+        world = self.host.world
+        run_blocking = partial(world.threads.run, limiter=trio.CapacityLimiter(2))
+        return Database.open(
+            DIRECTORY, now_ms=world.clock.now_ms, files=world.files, run_blocking=run_blocking, **arguments
+        )
+
+    def start(self) -> None:
+        assert not self.is_running
+        world, disk, invariants = self.host.world, self.disk, self.ensemble.invariants
+        run_blocking = partial(world.threads.run, limiter=trio.CapacityLimiter(2))
+
+        def open_database(**arguments: Any) -> Database:
+            database = Database.open(
+                DIRECTORY,
+                now_ms=world.clock.now_ms,
+                files=disk,
+                run_blocking=run_blocking,
+                reserve_bytes=RESERVE_BYTES,
+                **arguments,
+            )
+            invariants.observe(self, disk, database)
+            return database
+
+        membership = str(list(self.voters)) if self.ensemble.has_provisional else None
+        self.replica = Replica(disk, open_database, self.ensemble.snapshot_every, membership=membership)
+        disk.before = lambda kind: self.before_file_operation(kind) if disk is self.disk else None
+        disk.before_rename = lambda path: invariants.check_rename(self, path) if disk is self.disk else None
+        poller = world.network.new_poller(world.clock)
+        port = SharedPort([world.network.listen("", PORT)])
+        detach = world.network.for_poller
+
+        def polled(stream: trio.abc.Stream) -> Polled:
+            return Polled(
+                stream.for_poller(detach) if isinstance(stream, PeekedStream) else detach(stream), poller
+            )
+
+        async def serve(server: QuorumServer | None) -> None:
+            if server is None:
+                await trio.serve_listeners(reject_client, [port.clients])
+            if disk is self.disk:
+                invariants.check_serving(self, server)
+                self.serving = server
+            try:
+                await server.run([port.clients])
+            finally:
+                if self.serving is server:
+                    self.serving = None
+
+        addresses = {
+            at: ServerAddress(f"s{each}", PORT, PORT, f"node {each}")
+            for at, each in enumerate(self.voters, 1)
+        }
+        config = EnsembleConfig(list(self.voters).index(self.id) + 1, addresses, self.timeouts, LIMITS)
+        identity = PeerIdentity(config.server_id, self.id, tuple(self.voters), self.cluster_id)
+        io = PeerIo(world.network.connect, polled, serve)
+        peer = self.peer = QuorumPeer(
+            config, self.replica, io, (lambda: identity) if self.sends_identity else None
+        )
+        scope = self._scope = trio.CancelScope()
+
+        async def run() -> None:
+            with scope:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(poller.run)
+                    nursery.start_soon(port.run)
+                    await peer.run(port.election, port.quorum)
+                    nursery.cancel_scope.cancel()
+
+        self.ensemble.nursery.start_soon(run)
+
+    def stop(self, rng: random.Random | None = None) -> None:
+        """Cut the power. The disk keeps what was flushed, and with `rng` some of the rest."""
+        self.disk.before = lambda kind: None
+        self.host.crash(rng)
+        self._ended()
+
+    def kill(self) -> None:
+        """End the process. The disk keeps everything, but a later power cut can still lose what was not flushed."""
+        self.disk.before = lambda kind: None
+        self.host.kill()
+        self._ended()
+
+    def _ended(self) -> None:
+        self.peer = self.serving = None
+        self._scope.cancel()
+
+    def replace_disk(self, disk: MemoryDisk | None = None) -> None:
+        self.stop()
+        self.host.kill(ObservedDisk() if disk is None else disk)
+        self.disk.before = lambda kind: None
+        self.ensemble.invariants.forget_disk(self)
+
+    def fill_disk(self) -> None:
+        """Leave no free space, and take whatever space is released, until `free_disk`."""
+
+        def take_free_space(kind: str) -> None:
+            self.disk.capacity = min(self.disk.used_bytes, self.disk.capacity or self.disk.used_bytes)
+
+        self.before_file_operation = take_free_space
+
+    def free_disk(self) -> None:
+        self.before_file_operation = lambda kind: None
+        self.disk.capacity = None
+
+
+class Ensemble:
+    """Servers with the IDs 1 to `size`. With `has_provisional` they behave as KRaft-style voters, else as with zoo.cfg."""
+
+    def __init__(
+        self,
+        world: MemoryWorld,
+        nursery: trio.Nursery,
+        size: int = 3,
+        has_provisional: bool = True,
+        snapshot_every: int = 1_000,
+    ) -> None:
+        self.world, self.nursery = world, nursery
+        self.size, self.has_provisional, self.snapshot_every = size, has_provisional, snapshot_every
+        self.servers = [Server(self, server_id) for server_id in range(1, size + 1)]
+        self.invariants = Invariants(self.servers, world.network)
+
+    def start(self, *servers: Server) -> None:
+        for server in servers or self.servers:
+            if not server.is_running:
+                server.start()
+
+    def stop(self, *servers: Server) -> None:
+        for server in servers or self.servers:
+            server.stop()
+
+    def isolate(self, server: Server) -> None:
+        """Cut a server off from the other servers, but not from clients, until the network heals."""
+        for other in self.servers:
+            if other is not server:
+                self.world.network.cut(server.name, other.name)
+
+    async def until(self, condition: Callable[[], object], timeout_s: float = 60) -> None:
+        with trio.fail_after(timeout_s):
+            while not condition():  # noqa: ASYNC110 - the clock is virtual
+                await trio.sleep(0.02)
+
+    async def roles(self, *servers: Server) -> list[Server]:
+        """Wait until the given servers, or all, serve and agree. Return the leader, and then the followers."""
+        chosen = servers or self.servers
+
+        def agree() -> bool:
+            databases = [each.replica.database for each in chosen]
+            zxids = {zxid for each in databases for zxid in (each.tree.zxid, each.settled_zxid)}
+            is_admitted = len(chosen) < self.size or not any(each.replica.is_provisional for each in chosen)
+            return all(each.serving for each in chosen) and len(zxids) == 1 and is_admitted
+
+        await self.until(lambda: agree() and any(each.is_leader for each in chosen))
+        return sorted(chosen, key=lambda each: not each.is_leader)
+
+    def new_client(self, *servers: Server, **arguments: Any) -> ClientStore:
+        """Return a running client of the given servers, or of all."""
+        world = self.world.host("client").world
+        client = ClientStore(
+            ",".join(f"{each.name}:{PORT}" for each in servers or self.servers),
+            random_bytes=world.clock.random_bytes,
+            connect=world.network.connect,
+            **{"timeout_ms": 10_000, **arguments},
+        )
+        self.nursery.start_soon(client.run)
+        return client
+
+
+@asynccontextmanager
+async def ensemble_in(world: MemoryWorld, **arguments: Any) -> AsyncIterator[Ensemble]:
+    """Provide an ensemble whose servers are not started yet, and fail if an invariant was violated."""
+    async with trio.open_nursery() as nursery:
+        ensemble = Ensemble(world, nursery, **arguments)
+        with ensemble.invariants.watching_log():
+            try:
+                yield ensemble
+            except Exception as error:
+                error.add_note("\n".join(["The last log lines:", *ensemble.invariants.messages[-20:]]))
+                raise
+            finally:
+                ensemble.invariants.raise_violation()
+        ensemble.stop()
+        nursery.cancel_scope.cancel()
+
+
+def with_ensemble(
+    is_started: bool = True, **arguments: Any
+) -> Callable[[Callable[..., Awaitable[None]]], Any]:
+    """Run a test on virtual time, with an ensemble as its first argument."""
+
+    def decorate(test: Callable[..., Awaitable[None]]) -> Any:
+        @wraps(test)
+        async def run(world: MemoryWorld, **given: Any) -> None:
+            async with ensemble_in(world, **arguments) as ensemble:
+                if is_started:
+                    ensemble.start()
+                    await ensemble.roles()
+                await test(ensemble, **given)
+
+        return in_world(delay_s=0.001, within_s=600)(run)
+
+    return decorate

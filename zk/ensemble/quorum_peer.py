@@ -1,0 +1,179 @@
+"""One server of an ensemble: it elects a leader, leads or follows for one term, and starts over (QuorumPeer).
+
+    peer = QuorumPeer(config, replica, io)
+    await peer.run(election_port, quorum_port)
+
+A server whose disk has rejected a write stays out of elections until a write succeeds. It could otherwise win every election
+and never establish an epoch, although the other servers are a healthy majority.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+import trio
+
+from zk.ensemble.config import EnsembleConfig
+from zk.ensemble.election import Election, Outbox
+from zk.ensemble.election_links import ElectionLinks
+from zk.ensemble.identity import PeerIdentity, PeerVerifier
+from zk.ensemble.packets import Notification, PeerState
+from zk.ensemble.peer_log import RateLimitedLog, describe
+from zk.ensemble.replica import Replica
+from zk.ensemble.term import PeerIo, Term
+
+logger = logging.getLogger(__name__)
+
+EARLY_FOLLOWER_S = 1.0  # A follower may finish its election this much earlier than its leader.
+MIN_TERM_S = 0.2  # The pause after a term that failed at once.
+FIRST_WAITING_LOG_S, NEXT_WAITING_LOG_S = 5.0, 60.0
+DISK_PROBE_S = 1.0
+# A disk can pass the probe and still be too full for a snapshot. Each such failure doubles the pause, up to this limit.
+MAX_DISK_BACKOFF_S = 16.0
+
+
+class QuorumPeer:
+    """A server that takes part in an ensemble.
+
+    Args:
+        identity: Returns what this server says about itself to its peers (identity.py). It must be None in an ensemble
+            that Apache ZooKeeper can join.
+    """
+
+    def __init__(
+        self,
+        config: EnsembleConfig,
+        replica: Replica,
+        io: PeerIo,
+        identity: Callable[[], PeerIdentity] | None = None,
+    ) -> None:
+        self.config, self.replica = config, replica
+        self._io = io
+        self._verifier = PeerVerifier(identity)
+        self._election = Election(config.server_id, frozenset(config.servers))
+        self._links = ElectionLinks(config, io.connect, self._verifier, self._receive_notification)
+        self._log = RateLimitedLog(logger)
+        self._election_changed = trio.Event()
+        self._term: Term | None = None  # The current term, once it has started.
+        self._term_started = trio.Event()
+        self._disk_backoff_s = DISK_PROBE_S
+
+    @property
+    def is_leader(self) -> bool:
+        return self._term is not None and self._term.leader is not None
+
+    async def run(
+        self,
+        election_port: trio.abc.Listener[trio.abc.Stream],
+        quorum_port: trio.abc.Listener[trio.abc.Stream],
+    ) -> None:
+        """Run until cancelled, or until a flush fails (`replica.database.failure`).
+
+        Raises:
+            StoreOpenError: The database could not be reopened after a truncation or a snapshot.
+        """
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._links.run, election_port)
+            nursery.start_soon(trio.serve_listeners, self._accept_follower, [quorum_port])
+            write_error = None
+            while self.replica.database.failure is None:
+                async with trio.open_nursery() as without_leader:
+                    without_leader.start_soon(self._io.serve, None)
+                    if write_error is not None:
+                        await self._wait_until_writable(write_error)
+                    without_leader.start_soon(self._log_waiting)
+                    await self._elect()
+                    without_leader.cancel_scope.cancel()
+                write_error = await self._run_term()
+            nursery.cancel_scope.cancel()
+
+    async def _wait_until_writable(self, error: OSError) -> None:
+        directory = self.replica.database.storage.directory
+        self._log.error(
+            "Leaving the quorum until %s can be written again: %s; the other servers continue if they are a majority",
+            directory,
+            describe(error),
+        )
+        await trio.sleep(self._disk_backoff_s)
+        self._disk_backoff_s = min(2 * self._disk_backoff_s, MAX_DISK_BACKOFF_S)
+        while True:
+            try:
+                await self.replica.database.run_blocking(self.replica.check_writable)
+            except OSError:
+                await trio.sleep(DISK_PROBE_S)
+            else:
+                logger.info("Rejoining the quorum: %s can be written again", directory)
+                return
+
+    # -- elections
+
+    async def _elect(self) -> None:
+        election, replica = self._election, self.replica
+        now = trio.current_time()
+        self._send(election.start(replica.current_epoch, replica.last_zxid, now, replica.is_provisional))
+        while election.state == PeerState.LOOKING:
+            self._election_changed = trio.Event()
+            with trio.move_on_at(election.next_tick_at or 0.0):
+                await self._election_changed.wait()
+            self._send(election.tick(trio.current_time()))
+
+    async def _log_waiting(self) -> None:
+        await trio.sleep(FIRST_WAITING_LOG_S)
+        while True:
+            if unreachable := self._links.describe_unreachable():
+                requirement = "a majority of the voters must be up"
+                if provisional := sorted(self._election.provisional):
+                    names = ", ".join(map(self.config.name_of, provisional))
+                    requirement = (
+                        f"voters that are new or have lost data ({names}) count only when all voters are up"
+                    )
+                logger.warning("No quorum leader: waiting for %s; %s", ", ".join(unreachable), requirement)
+            await trio.sleep(NEXT_WAITING_LOG_S)
+
+    def _send(self, outbox: Outbox) -> None:
+        for server_id, notification in outbox:
+            self._links.send(server_id, notification)
+
+    def _receive_notification(self, sender: int, notification: Notification) -> None:
+        self._send(self._election.receive(sender, notification, trio.current_time()))
+        self._election_changed.set()
+
+    # -- terms
+
+    async def _run_term(self) -> OSError | None:
+        """Lead or follow as the election decided, and return the disk error that ended the term, if one did."""
+        election, started_at = self._election, trio.current_time()
+        term = Term(
+            election.vote.leader,
+            self.config,
+            self.replica,
+            self._io,
+            self._verifier,
+            self._log,
+            election.epoch_established,
+        )
+
+        def on_started() -> None:
+            self._term = term
+            self._term_started.set()
+
+        try:
+            await term.run(on_started)
+        finally:
+            if self._term is not None:
+                self._term, self._term_started = None, trio.Event()
+            election.withdraw()
+            self._links.discard_notifications()
+        duration_s = trio.current_time() - started_at
+        if duration_s > MAX_DISK_BACKOFF_S:
+            self._disk_backoff_s = DISK_PROBE_S
+        elif duration_s < MIN_TERM_S:
+            await trio.sleep(MIN_TERM_S)
+        return term.write_error
+
+    async def _accept_follower(self, stream: trio.abc.Stream) -> None:
+        with trio.move_on_after(EARLY_FOLLOWER_S):
+            await self._term_started.wait()
+        if self._term is not None:
+            await self._term.serve_follower(stream)

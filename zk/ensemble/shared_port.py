@@ -1,0 +1,109 @@
+"""One port for elections, followers and clients. The first four bytes of a connection select its handler.
+
+ff ff ff ff     the version of an election greeting (election_links.py)
+00 00 00 0b     the type of a follower's first packet (leader.py)
+anything else   the length of a client's ConnectRequest, which is larger, or a four-letter command
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import trio
+
+from zk.ensemble import packets
+from zk.ensemble.packets import PacketType
+from zk.jute import INT
+from zk.transport import Socket
+
+FIRST_BYTES_TIMEOUT_S = 10.0
+GREETING = packets.pack_greeting(0, "")[: INT.size]
+FOLLOWER = INT.pack(PacketType.FOLLOWER_INFO)
+
+
+class PeekedStream(trio.abc.Stream):
+    """A stream that returns the bytes already read from it before any others."""
+
+    def __init__(self, stream: trio.abc.Stream, first: bytes) -> None:
+        self.transport_stream = stream
+        self.closed = trio.Event()
+        self._first = first
+
+    def for_poller(self, socket_of: Callable[[trio.abc.Stream], Socket]) -> PeekedSocket:
+        """Convert the stream for use with a poller, given the conversion of the underlying stream."""
+        return PeekedSocket(socket_of(self.transport_stream), self._first)
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        await self.transport_stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        await self.transport_stream.wait_send_all_might_not_block()
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
+        if self._first:
+            first, self._first = self._first, b""
+            return first
+        return await self.transport_stream.receive_some(max_bytes)
+
+    async def aclose(self) -> None:
+        self.closed.set()
+        await self.transport_stream.aclose()
+
+
+class PeekedSocket:
+    """The counterpart of `PeekedStream` for a poller."""
+
+    def __init__(self, socket: Socket, first: bytes) -> None:
+        self.peer_host, self.peer_port = socket.peer_host, socket.peer_port
+        self.send, self.fileno, self.close = socket.send, socket.fileno, socket.close
+        self._socket, self._first = socket, first
+
+    def receive(self, limit: int) -> bytes | None:
+        if not self._first:
+            return self._socket.receive(limit)
+        first, self._first = self._first, b""
+        return first + (self._socket.receive(limit - len(first)) or b"")
+
+
+class SubListener(trio.abc.Listener[trio.abc.Stream]):
+    """The connections of one kind. Closing it does nothing, so that successive servers can accept from it."""
+
+    def __init__(self) -> None:
+        self._sender, self._receiver = trio.open_memory_channel[trio.abc.Stream](0)
+
+    async def offer(self, stream: PeekedStream) -> None:
+        """Hand a stream to the next `accept`, and wait until it is closed."""
+        await self._sender.send(stream)
+        await stream.closed.wait()
+
+    async def accept(self) -> trio.abc.Stream:
+        return await self._receiver.receive()
+
+    async def aclose(self) -> None:
+        await trio.lowlevel.checkpoint()
+
+
+class SharedPort:
+    """Distribute the connections of one or more ports among the listeners `election`, `quorum` and `clients`."""
+
+    def __init__(self, ports: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:
+        self._ports = list(ports)
+        self.election, self.quorum, self.clients = SubListener(), SubListener(), SubListener()
+
+    async def run(self) -> None:
+        """Accept connections until cancelled."""
+        await trio.serve_listeners(self._dispatch, self._ports)
+
+    async def _dispatch(self, stream: trio.abc.Stream) -> None:
+        first = b""
+        try:
+            with trio.fail_after(FIRST_BYTES_TIMEOUT_S):
+                while len(first) < INT.size:
+                    piece = await stream.receive_some(INT.size - len(first))
+                    if not piece:
+                        return
+                    first += piece
+        except (trio.TooSlowError, trio.BrokenResourceError):
+            return
+        listener = {GREETING: self.election, FOLLOWER: self.quorum}.get(first, self.clients)
+        await listener.offer(PeekedStream(stream, first))

@@ -1,0 +1,432 @@
+"""One attempt of a server to lead or to follow: the I/O around the ZAB state machines (leader.py, follower.py).
+
+The first failure ends a term. All clients and peers are then disconnected, because this server cannot know what the others
+decide in the meantime. Only the replica outlives a term.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import chain
+from typing import NamedTuple
+
+import trio
+
+from zk.data import WatchEvent
+from zk.database import StartBlocking
+from zk.ensemble import effects, packets
+from zk.ensemble.config import Connect, EnsembleConfig
+from zk.ensemble.effects import Effect
+from zk.ensemble.follower import Follower
+from zk.ensemble.forwarded import process_forwarded
+from zk.ensemble.identity import IdentityMismatch, PeerVerifier
+from zk.ensemble.leader import Leader, LearnerHandler
+from zk.ensemble.packets import Packet, PacketType, ProtocolError, pack
+from zk.ensemble.peer_link import PeerLink
+from zk.ensemble.peer_log import RateLimitedLog, describe
+from zk.ensemble.replica import Replica
+from zk.ensemble.servers import FollowerServer, LeaderServer, QuorumServer
+from zk.errors import ConnectionLoss, StorageError
+from zk.expiry import monotonic_ms
+from zk.jute import JuteError
+from zk.transactions import ErrorTxn, Txn
+from zk.transport import Polled
+
+logger = logging.getLogger(__name__)
+
+CONFIG_PATH = "/zookeeper/config"
+CONNECT_ATTEMPTS = 5
+CONNECT_RETRY_S = 0.1
+
+# The errors that end a term or a connection without indicating a bug.
+EXPECTED_ERRORS = (
+    ProtocolError,
+    JuteError,
+    OSError,
+    trio.BrokenResourceError,
+    trio.ClosedResourceError,
+    trio.TooSlowError,
+    ConnectionLoss,
+)
+
+
+class PeerIo(NamedTuple):
+    """The I/O that the owner of a server provides.
+
+    Attributes:
+        connect: Opens a connection to a peer.
+        polled: Hands the connection of a stream over to a poller.
+        serve: Serves clients with the given server until cancelled. With None it rejects them.
+        start_blocking: Runs a flush in a thread. None uses the database's threads.
+    """
+
+    connect: Connect
+    polled: Callable[[trio.abc.Stream], Polled]
+    serve: Callable[[QuorumServer | None], Awaitable[None]]
+    start_blocking: StartBlocking | None = None
+
+
+class Term:
+    """One term under the leader `leader_id`, which may be this server.
+
+    Args:
+        on_serving: Called with the epoch when this server starts to serve clients.
+
+    Attributes:
+        leader: The leader's state machine, while this server leads.
+        write_error: The disk error that ended the term, if one did.
+    """
+
+    def __init__(
+        self,
+        leader_id: int,
+        config: EnsembleConfig,
+        replica: Replica,
+        io: PeerIo,
+        verifier: PeerVerifier,
+        log: RateLimitedLog,
+        on_serving: Callable[[int], None],
+    ) -> None:
+        self.leader: Leader | None = None
+        self.write_error: OSError | None = None
+        self._leader_id, self._config, self._replica = leader_id, config, replica
+        self._io, self._verifier, self._log, self._on_serving = io, verifier, log, on_serving
+        self._follower: Follower | None = None
+        self._server: QuorumServer | None = None
+        self._leader_link: PeerLink | None = None
+        self._is_paused = False  # An effect waits for the disk, so no packet is processed.
+        self._is_flushing = False  # Every transaction now belongs to the epoch, and is flushed at once.
+        self._nursery: trio.Nursery
+
+    async def run(self, on_started: Callable[[], None]) -> None:
+        """Run until the term ends. Call `on_started` once this server accepts followers or has reached its leader."""
+        is_leader = self._leader_id == self._config.server_id
+        try:
+            await self._replica.database.come_to_rest()
+            async with trio.open_nursery() as self._nursery:
+                await (self._lead(on_started) if is_leader else self._follow(on_started))
+                self._nursery.cancel_scope.cancel()
+        except* StorageError as group:
+            self.write_error = self.write_error or _first_error(group)
+        except* IdentityMismatch:
+            pass  # The verifier has logged it.
+        except* EXPECTED_ERRORS as group:
+            role = "leading the quorum" if is_leader else f"following {self._config.name_of(self._leader_id)}"
+            self._log.warning("Stopped %s: %s", role, describe(group))
+        finally:
+            for link in self._links():
+                link.close()
+            self.leader = self._follower = None
+            self._is_flushing = False
+            self._replica.database.unobserve(self)
+
+    def _links(self) -> list[PeerLink]:
+        if self.leader is not None:
+            return [_link_of(each) for each in self.leader.learners]
+        return [] if self._leader_link is None else [self._leader_link]
+
+    def _open_link(self, stream: trio.abc.Stream, on_packet: Callable[[Packet | bytes], None]) -> PeerLink:
+        return PeerLink(self._io.polled(stream), on_packet, lambda: self._is_paused, self._start_flush)
+
+    # -- leading
+
+    async def _lead(self, on_started: Callable[[], None]) -> None:
+        identity = self._verifier.own_identity()
+        leader = self.leader = Leader(self._config, self._replica, trio.current_time(), identity)
+        self._flush_from_now_on()
+        on_started()
+        while True:
+            await trio.sleep(self._config.timeouts.tick_s / 2)
+            self._perform_now(leader.tick(trio.current_time()))
+
+    async def serve_follower(self, stream: trio.abc.Stream) -> None:
+        """Serve a follower's connection until it is closed. Return at once if this server does not lead."""
+        leader = self.leader
+        if leader is None:
+            return
+
+        def on_packet(packet: Packet | bytes) -> None:
+            if self._nursery.cancel_scope.cancel_called or learner not in leader.learners:
+                link.close()
+                return
+            if not isinstance(packet, Packet):
+                raise ProtocolError("it sent a snapshot to its leader")
+            if packet.type == PacketType.FOLLOWER_INFO:
+                self._verifier.verify(
+                    packets.parse_follower_info(packet)[0], packet.attribute(packets.IDENTITY)
+                )
+            self._perform(leader.receive(learner, packet, trio.current_time()))
+
+        try:
+            link = self._open_link(stream, on_packet)
+        except OSError:  # The follower has already disconnected.
+            return
+        learner = leader.add_learner(link, trio.current_time())
+        try:
+            await link.run(self._replica.database.run_blocking)
+        except (IdentityMismatch, StorageError):
+            pass  # Both are logged elsewhere.
+        except EXPECTED_ERRORS as error:
+            name = self._config.name_of(learner.server_id)
+            self._log.warning("Lost the connection to follower %s: %s", name, describe(error))
+        finally:
+            leader.remove_learner(learner)
+            link.close()
+
+    # -- following
+
+    async def _follow(self, on_started: Callable[[], None]) -> None:
+        stream = await self._connect_to_leader()
+        follower = self._follower = Follower(self._config.server_id, self._replica)
+
+        def on_packet(packet: Packet | bytes) -> None:
+            if self._nursery.cancel_scope.cancel_called:
+                link.close()
+                return
+            if isinstance(packet, Packet) and packet.type == PacketType.LEADER_INFO:
+                self._verifier.verify(self._leader_id, packet.attribute(packets.IDENTITY))
+            self._perform(follower.receive(packet))
+
+        link = self._leader_link = self._open_link(stream, on_packet)
+        on_started()
+        self._nursery.start_soon(self._watch_leader, link, follower)
+        self._perform(follower.start(self._verifier.own_identity()))
+        try:
+            await link.run(self._replica.database.run_blocking)
+        finally:
+            link.close()
+
+    async def _connect_to_leader(self) -> trio.abc.Stream:
+        """Connect with a few retries, because the leader may finish its election a little later."""
+        address = self._config.servers[self._leader_id]
+        with trio.fail_after(self._config.timeouts.init_s):
+            for _ in range(CONNECT_ATTEMPTS - 1):
+                with suppress(OSError):
+                    return await self._io.connect(address.host, address.quorum_port)
+                await trio.sleep(CONNECT_RETRY_S)
+            return await self._io.connect(address.host, address.quorum_port)
+
+    async def _watch_leader(self, link: PeerLink, follower: Follower) -> None:
+        timeouts = self._config.timeouts
+        while True:
+            timeout_s = timeouts.silence_s if follower.is_serving else timeouts.init_s
+            deadline = link.heard_at() + timeout_s
+            if trio.current_time() >= deadline:
+                raise ProtocolError(f"it sent nothing for {timeout_s:g} s")
+            await trio.sleep_until(min(deadline, trio.current_time() + timeouts.silence_s))
+            # If this whole process was paused, the packets that arrived in the meantime are read first.
+            await trio.lowlevel.checkpoint()
+
+    # -- flushing
+
+    def _flush_from_now_on(self) -> None:
+        self._is_flushing = True
+        self._replica.database.observe(self)
+        self._replica.database.on_write_error = self._write_failed
+
+    def _write_failed(self, error: OSError) -> None:
+        self.write_error = error
+        self._nursery.cancel_scope.cancel()
+
+    def _start_flush(self) -> None:
+        """Start to flush everything that is logged, unless a flush is running."""
+        # A term that is ending cannot start tasks. The next term begins with a flush.
+        if not self._is_flushing or self._nursery.cancel_scope.cancel_called:
+            return
+        database = self._replica.database
+        job = database.begin_sync()
+        if job is None:
+            return
+        if self._io.start_blocking is None:
+            self._nursery.start_soon(database.do_blocking, job.run, partial(database.end_sync, job))
+        else:
+            self._io.start_blocking(job.run, partial(database.end_sync, job))
+
+    # -- performing effects
+
+    def _perform(self, requested: Iterable[Effect]) -> None:
+        """Perform effects in order. No packet is processed while one of them waits for the disk."""
+        remaining = iter(requested)
+        for effect in remaining:
+            if isinstance(effect, effects.DURABLE_EFFECTS):
+                self._is_paused = True
+                self._nursery.start_soon(self._perform_paused, chain((effect,), remaining))
+                return
+            self._perform_one(effect)
+
+    async def _perform_paused(self, remaining: Iterator[Effect]) -> None:
+        replica, leader_name = self._replica, self._config.name_of(self._leader_id)
+        for effect in remaining:
+            if isinstance(effect, effects.AcceptEpoch):
+                await self._write(partial(replica.accept_epoch, effect.epoch))
+            elif isinstance(effect, effects.AdoptEpoch):
+                await replica.database.come_to_rest()
+                await self._write(partial(replica.adopt_epoch, effect.epoch))
+                self._flush_from_now_on()
+            elif isinstance(effect, effects.Truncate):
+                text = "Truncating the metadata log from zxid 0x%x to 0x%x: %s has not committed the rest"
+                logger.info(text, replica.last_zxid, effect.zxid, leader_name)
+                await self._write(partial(replica.truncate, effect.zxid))
+            elif isinstance(effect, effects.InstallSnapshot):
+                logger.info("Installing a metadata snapshot from %s at zxid 0x%x", leader_name, effect.zxid)
+                await self._write(partial(replica.install_snapshot, effect.zxid, effect.snapshot))
+            else:
+                self._perform_one(effect)
+        self._is_paused = False
+        for link in self._links():
+            link.resume()
+
+    async def _write(self, operation: Callable[[], None]) -> None:
+        """Run a disk operation in a worker thread. Its failure is a StorageError, unlike a failure of the network."""
+        try:
+            await self._replica.database.run_blocking(operation)
+        except OSError as error:
+            raise StorageError(error) from error
+
+    def _perform_now(self, requested: Iterable[Effect]) -> None:
+        """Perform effects of which none waits for the disk."""
+        for effect in requested:
+            self._perform_one(effect)
+
+    def _perform_one(self, effect: Effect) -> None:
+        database = self._replica.database
+        if isinstance(effect, effects.Send):
+            self._send(effect.data, effect.to)
+        elif isinstance(effect, effects.Append):
+            (self._server if isinstance(self._server, FollowerServer) else database).accept(effect.txn)
+            if (
+                not self._is_flushing
+            ):  # The term does not observe the database yet, so `applied` was not called.
+                self._replica.cache(effect.txn.zxid, database.storage.latest)
+        elif isinstance(effect, effects.Commit):
+            database.settle(effect.zxid)
+        elif isinstance(effect, effects.VerifyDigest):
+            self._verify_digest(effect.digest)
+        elif isinstance(effect, effects.Serve):
+            self._start_serving(effect.epoch)
+        elif isinstance(effect, effects.ProposeNoop):
+            database.accept(Txn(0, 0, database.tree.zxid + 1, database.now_ms(), ErrorTxn(0)))
+        elif isinstance(effect, effects.BecomeMember):
+            self._nursery.start_soon(self._write, partial(self._replica.become_member, effect.epoch))
+        elif isinstance(effect, effects.Resign):
+            self._log.warning("Resigning as quorum leader: %s", effect.reason)
+            self._nursery.cancel_scope.cancel()
+        elif isinstance(effect, effects.Disconnect):
+            name = self._config.name_of(effect.learner.server_id)
+            self._log.warning("Disconnecting follower %s: %s", name, effect.reason)
+            _link_of(effect.learner).close()
+        elif isinstance(effect, effects.TouchSessions):
+            for session_id, _ in effect.sessions:
+                database.sessions.touch(session_id, monotonic_ms())
+        else:
+            assert self._server is not None, "only a server that serves gets effects for clients"
+            self._perform_for_clients(effect, self._server)
+
+    def _perform_for_clients(self, effect: Effect, server: QuorumServer) -> None:
+        sessions = self._replica.database.sessions
+        if isinstance(effect, effects.ProcessRequest):
+            process_forwarded(server, effect.request, effect.auth_info, effect.learner)
+        elif isinstance(effect, effects.Revalidate):
+            is_valid = sessions.touch(effect.session_id, monotonic_ms())
+            if is_valid:
+                server.owners[effect.session_id] = effect.learner
+            validity = packets.pack_validity(effect.session_id, is_valid)
+            self._send(pack(Packet(PacketType.REVALIDATE, -1, validity)), effect.learner)
+        elif isinstance(effect, effects.SyncDone):
+            server.complete_sync()
+        elif isinstance(effect, effects.Pong) and isinstance(server, FollowerServer):
+            active = packets.pack_sessions(server.active_sessions())
+            self._send(pack(Packet(PacketType.PING, effect.ping_id, active)))
+            sessions.expired(
+                monotonic_ms(), 1_000
+            )  # This only prunes the expiry heap. The leader expires sessions.
+        elif isinstance(effect, effects.Revalidated) and isinstance(server, FollowerServer):
+            server.complete_revalidation(effect.session_id, effect.is_valid)
+
+    def _send(self, data: bytes | Callable[[], bytes], to: LearnerHandler | None = None) -> None:
+        link = self._leader_link if to is None else _link_of(to)
+        assert link is not None
+        link.send(data)
+
+    def _verify_digest(self, expected: int) -> None:
+        replica = self._replica
+        if replica.digest != expected:
+            replica.needs_snapshot = True
+            self._log.error(
+                "The metadata has diverged from %s at zxid 0x%x (digest %x, expected %x); replacing it with a snapshot",
+                self._config.name_of(self._leader_id),
+                replica.last_zxid,
+                replica.digest,
+                expected,
+            )
+            raise ProtocolError("the digests of the metadata differ")
+
+    # -- serving clients
+
+    def _start_serving(self, epoch: int) -> None:
+        database, config, leader = self._replica.database, self._config, self.leader
+        self._on_serving(epoch)
+        # A standalone server derives other session passwords (`QuorumServer.password`), so no client can resume.
+        was_standalone = database.tree.zxid >> 32 == 0
+        if database.tree.zxid < epoch << 32:
+            database.begin_epoch(epoch)
+            database.settle(epoch << 32)
+        node = database.tree.nodes[CONFIG_PATH]  # Each server reports its own configuration.
+        database.tree.nodes[CONFIG_PATH] = node._replace(data=_format_configuration(config))
+        arguments = database, config.server_id, config.limits
+        if leader is None:
+            self._server = FollowerServer(*arguments, lambda packet: self._send(pack(packet)))
+        else:
+            self._server = LeaderServer(*arguments, lambda: self._perform_now(leader.sync()))
+        self._nursery.start_soon(self._run_database)
+        self._nursery.start_soon(self._io.serve, self._server)
+        if leader is None:
+            logger.info("Following %s as quorum leader in epoch %d", config.name_of(self._leader_id), epoch)
+        else:
+            logger.info("Became the quorum leader in epoch %d", epoch)
+            database.end_left_behind(all_of_them=was_standalone)
+
+    async def _run_database(self) -> None:
+        await self._replica.database.run(expires=self.leader is not None)
+        self._nursery.cancel_scope.cancel()  # A flush has failed.
+
+    # -- the database's observer
+
+    def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
+        raw = self._replica.database.storage.latest
+        self._replica.cache(txn.zxid, raw)
+        if self.leader is not None:
+            self._perform_now(self.leader.propose(txn.zxid, raw))
+
+    def synced(self) -> None:
+        role = self.leader or self._follower
+        if role is not None and not self._nursery.cancel_scope.cancel_called:
+            self._perform_now(role.flushed(self._replica.database.durable_zxid))
+            self._start_flush()  # More may have been logged in the meantime.
+
+    def database_closed(self) -> None:
+        self._nursery.cancel_scope.cancel()
+
+
+def _link_of(learner: LearnerHandler) -> PeerLink:
+    assert isinstance(learner.link, PeerLink)
+    return learner.link
+
+
+def _first_error(error: BaseException) -> OSError:
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    assert isinstance(error, OSError)
+    return error
+
+
+def _format_configuration(config: EnsembleConfig) -> bytes:
+    """Return the content of /zookeeper/config (QuorumMaj.toString)."""
+    lines = [
+        f"server.{server_id}={each.host}:{each.quorum_port}:{each.election_port}:participant"
+        for server_id, each in sorted(config.servers.items())
+    ]
+    return "\n".join([*lines, "version=0"]).encode()
