@@ -1,0 +1,70 @@
+"""A follower applies a fetch response only in the leader epoch in which it sent the request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from unittest.mock import AsyncMock, MagicMock, Mock
+
+import pytest
+import trio
+import trio.testing
+
+from pykbroker.log.batch_file import LARGE
+from pykbroker.server.replication.fetch_session import FetchRules
+from pykbroker.server.replication.fetcher import Fetcher
+from tests.server.memory import SteppingClock
+from wire.errors import ErrorCode
+from wire.messages.fetch import (
+    EpochEndOffset,
+    FetchableTopicResponse,
+    FetchRequest,
+    FetchResponse,
+    PartitionData,
+    ReplicaState,
+)
+
+TOPIC_ID = bytes(range(16))
+ROWS = {
+    "append_as_follower": PartitionData(records=b"batch"),
+    "write_run": PartitionData(records=bytes(LARGE)),
+    "cut_to": PartitionData(diverging_epoch=EpochEndOffset(epoch=1, end_offset=0)),
+    "fit": PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE),
+}
+"""The method of the partition that each kind of response leads to."""
+
+
+@pytest.mark.parametrize("has_new_epoch", [False, True])
+@pytest.mark.parametrize("method", ROWS)
+async def test_response_from_a_former_leader_epoch_is_dropped(
+    autojump_clock: object, method: str, has_new_epoch: bool
+) -> None:
+    partition = MagicMock(
+        topic_id=TOPIC_ID,
+        index=0,
+        leader_epoch=1,
+        fetches_throttled=False,
+        awaits_flush=False,
+        write_run=AsyncMock(),
+    )
+    partition.log = Mock(log_end_offset=5, log_start_offset=0, epochs=Mock(latest=1))
+    responses = [
+        FetchResponse(responses=[FetchableTopicResponse(topic_id=TOPIC_ID, partitions=[ROWS[method]])])
+    ]
+
+    async def fetch(request: FetchRequest, receive: Callable[[FetchResponse], object]) -> None:
+        if not responses:
+            await trio.sleep_forever()
+        partition.leader_epoch += (
+            has_new_epoch  # The same broker is elected again while the request is in flight.
+        )
+        receive(responses.pop())
+
+    leader = Mock(fetch=fetch, bounds=AsyncMock(return_value=(0, 3)), aclose=AsyncMock())
+    fetcher = Fetcher(1, leader, ReplicaState, FetchRules(), SteppingClock(), Mock(), Mock())
+    fetcher.follow(partition)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(fetcher.run)
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert not responses
+    assert getattr(partition, method).called != has_new_epoch
