@@ -187,10 +187,21 @@ def read_config(value: Document) -> Document:
     return read_fields(fields, config_fields(is_stored=True), is_stored=True)
 
 
-def lacks_rule_kind(value: Document) -> bool:
-    """Return whether a record has a rule without `kind`. Commit 0354a9da wrote those, and Confluent cannot read them."""
-    rule_sets = (value.get(name) for name in ("ruleSet", "defaultRuleSet", "overrideRuleSet"))
-    return any(rule.get("kind") is None for rule_set in rule_sets for rule in rules_of(rule_set))
+def needs_repair(key: Key, value: Document) -> bool:
+    """Return whether a record has metadata or rules that are not in Confluent's form.
+
+    Commit 0354a9da stored them as clients sent them. Confluent's registry fails on some, such as a rule without `kind`.
+    """
+    converters = {
+        **dict.fromkeys(("metadata", "defaultMetadata", "overrideMetadata"), parse_metadata),
+        **dict.fromkeys(("ruleSet", "defaultRuleSet", "overrideRuleSet"), parse_rule_set),
+    }
+    present = [
+        (value[name], parse) for name, parse in converters.items() if isinstance(value.get(name), dict)
+    ]
+    return key.kind in (SCHEMA, CONFIG) and any(
+        parse(field, is_stored=True) != field for field, parse in present
+    )
 
 
 def digest_of(

@@ -34,7 +34,7 @@ from pykbroker.registry.stored import (
     Change,
     Key,
     Version,
-    lacks_rule_kind,
+    needs_repair,
     read_config,
     read_version,
     settings_change,
@@ -105,7 +105,7 @@ class Subjects:
         try:
             self._apply(key, value, timestamp_ms)
             self._needs_repair.discard(key)
-            if value is not None and lacks_rule_kind(value):
+            if value is not None and needs_repair(key, value):
                 self._needs_repair.add(key)
         except MALFORMED as error:
             logger.warning("Skipping a malformed record in the schemas topic: %.200s: %.200r", key, error)
@@ -268,7 +268,7 @@ class Subjects:
 
     @synchronized
     def take_repairs(self) -> list[Change]:
-        """Return, only once, the records that replace those which Confluent's registry cannot read."""
+        """Return, only once, the records that replace those for which `needs_repair` holds."""
         keys, self._needs_repair = sorted(self._needs_repair, key=repr), set()
         versions = [self.version(key.name or "", key.version, True) for key in keys if key.kind == SCHEMA]
         configs = [

@@ -203,7 +203,7 @@ class Writer:
         if self._follower.term != self._term:
             raise TermEnded(ErrorCode.INVALID_PRODUCER_EPOCH)
         if repairs := self._follower.subjects.take_repairs():
-            logger.info("Rewriting %d records of the schemas topic whose rules have no kind", len(repairs))
+            logger.info("Rewriting the metadata and rules of %d records in Confluent's format", len(repairs))
             self._write(repairs)
 
     def _begin_term(self, term: Term) -> None:

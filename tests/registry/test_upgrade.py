@@ -13,7 +13,7 @@ import pytest
 
 from pykbroker.client.settings import ClientSettings
 from pykbroker.registry.registry import Place, Registry, Way
-from pykbroker.registry.stored import TOPIC, lacks_rule_kind
+from pykbroker.registry.stored import TOPIC
 from pykbroker.testing import Broker
 from tests.registry.asking import ask, register
 
@@ -49,12 +49,16 @@ def test_schemas_keep_their_ids_versions_and_guids(url: str) -> None:
     assert register(url, "new", '"bytes"') == HIGHEST_ID + 1
 
 
-def test_first_write_adds_the_missing_rule_kinds(url: str, kafka_broker: Broker) -> None:
+def test_first_write_repairs_records_that_confluent_cannot_read(url: str, kafka_broker: Broker) -> None:
     def unreadable_for_confluent() -> int:
         latest = {record.key: record.value for record in kafka_broker.records(TOPIC)}
-        return sum(lacks_rule_kind(json.loads(value)) for value in latest.values() if value)
+        return sum(
+            b":null" in value or value.count(b'"CEL"') > value.count(b'"kind"')
+            for value in latest.values()
+            if value
+        )
 
-    assert unreadable_for_confluent() == 3
+    assert unreadable_for_confluent() == 4
     register(url, "new", '"bytes"')
     assert unreadable_for_confluent() == 0
     assert_registrations_unchanged(url)
