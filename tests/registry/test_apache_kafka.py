@@ -1,4 +1,4 @@
-"""Two registries that both believe to be the one that writes, on Apache Kafka: its log refuses the former one, too."""
+"""Apache Kafka also fences the former writer when urls registries both believe that they are the leader."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ from tests.registry.history import record
 def test_no_id_twice_on_apache_kafka(version: str, tmp_path: Path) -> None:
     with VERSIONS[version](tmp_path) as kafka, ExitStack() as stack:
         way = Way(kafka.bootstrap, ClientSettings({}))
-        two = [stack.enter_context(Registry(way, Place("127.0.0.1", 0), is_alone=True)).url for _ in range(2)]
-        given = [register(two[number % 2], f"s{number}", record(f"R{number}")) for number in range(10)]
-        assert given == [*range(1, 11)]
-        eventually(lambda: ask(two[0], "GET", "/subjects") == ask(two[1], "GET", "/subjects"))
+        urls = [
+            stack.enter_context(Registry(way, Place("127.0.0.1", 0), is_alone=True)).url for _ in range(2)
+        ]
+        ids = [register(urls[number % 2], f"s{number}", record(f"R{number}")) for number in range(10)]
+        assert ids == [*range(1, 11)]
+        eventually(lambda: ask(urls[0], "GET", "/subjects") == ask(urls[1], "GET", "/subjects"))

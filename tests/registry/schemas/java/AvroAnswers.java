@@ -1,5 +1,5 @@
-// Answers what Java's library of Avro says. Each line of the input is a list of schemas, and so is each line of the output:
-// [text] is answered with its text as stored, or {"error": reason}; [reader, writer] with a list of [type, place, detail].
+// Prints the results of Apache Avro's Java library. Each input line is a JSON array of schemas and yields one output line:
+// for [text], the canonical text or {"error": reason}; for [reader, writer], an array of [type, path, detail].
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
