@@ -60,7 +60,7 @@ def run(
     ready_fd: int | None = READY_FD,
     log_level: str = option("LEVEL", usual="warning", among=LEVELS),
 ) -> int:
-    """Run a command, such as a test suite, against temporary brokers.
+    """Run your tests against temporary brokers.
 
     The command finds the brokers in KAFKA_BOOTSTRAP_SERVERS and SPRING_KAFKA_BOOTSTRAP_SERVERS. Its exit status becomes
     that of pykbroker. Without a command, the brokers run until Ctrl-C. See docs/replace-docker.md.

@@ -7,14 +7,13 @@ import os
 import sys
 import threading
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.announcing import say, tell_ready
 from pykbroker.machine.foreground import run_in_foreground
 from pykbroker.machine.this_process import awaited_end, raise_open_files_limit
-from pykbroker.program_log import tell
 from pykbroker.testing.dev import load_settings, read_environment
 from pykbroker.testing.stack.running import Stack
 from pykbroker.testing.stack.spec import StackSpec, spec_of_options
@@ -52,9 +51,14 @@ class RunPlan(NamedTuple):
     ready_fd: int | None = None
 
 
-def report(line: str) -> None:
-    """Write to standard error; standard output belongs to the command."""
-    tell(sys.stderr, f"pykbroker: {line}")
+def report(line: str, prefix: str = "pykbroker: ") -> None:
+    """Write to standard error; standard output is the command's. Unlike the log, this waits if a pipe is full."""
+    printable = "".join(
+        each if each.isprintable() else repr(each)[1:-1] for each in line
+    )  # clients choose the names
+    with suppress(OSError):
+        if sys.stderr is not None:
+            print(prefix + printable, file=sys.stderr, flush=True)
 
 
 def run(plan: RunPlan) -> int:
@@ -95,7 +99,7 @@ def run(plan: RunPlan) -> int:
             f"the command exited with status {status}; these requests got errors, which clients may have retried:"
         )
         for line in failed:
-            tell(sys.stderr, f"  {line}")
+            report(line, prefix="  ")
     return status
 
 

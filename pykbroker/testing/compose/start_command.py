@@ -15,6 +15,7 @@ from itertools import pairwise
 from pykbroker.errors import ExitCode, StartError, shortened
 from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.shell import UNKNOWN, ShellCommand, commands_of
+from pykbroker.testing.compose.variables import MAX_VALUE
 from pykbroker.testing.stack.spec import ScramCredential
 
 SHELLS = ("sh", "bash", "ash", "dash")
@@ -24,6 +25,8 @@ IMAGE_START = re.compile(
     r"/etc/(confluent|kafka)/docker/(run|launch)|(/opt/bitnami/scripts/[\w-]+)?/run\.sh|(.*/)?start-kafka\.sh"
     r"|(.*/)?zkServer\.sh|start"
 )
+DEFAULT_COMMANDS = ("/etc/confluent/docker/run", "/etc/kafka/docker/run")
+"""A volume can replace these."""
 START_SCRIPTS = ("kafka-server-start", "schema-registry-start", "zookeeper-server-start")
 IMAGE_SCRIPT = re.compile(r"/etc/(confluent|kafka)/docker/[\w-]+|/opt/bitnami/scripts/.*")
 WITHOUT_EFFECT = {
@@ -103,7 +106,7 @@ class StartCommand:
 
 def interpret(service: Service) -> StartCommand:
     interpreter = _Interpreter(service)
-    words = service.command
+    words = service.command or [*filter(service.files.is_file, DEFAULT_COMMANDS)][:1]
     if words and words[0].split()[:2] in (
         ["redpanda", "start"],
         ["rpk", "redpanda"],
@@ -184,6 +187,8 @@ class _Interpreter:
             self._apply(program, command._replace(words=words))
 
     def _assign(self, name: str, value: str, is_exported: bool, command: ShellCommand) -> None:
+        if len(value) > MAX_VALUE:
+            raise ValueError(f"{name} has more than {MAX_VALUE} characters")
         self._variables[name] = value
         if is_exported or name in self._service.environment:
             if name.endswith("CLUSTER_ID") and UNKNOWN in value:

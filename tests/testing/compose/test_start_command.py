@@ -31,6 +31,13 @@ def test_commands_without_effect_are_accepted(script: str) -> None:
     assert interpreted(script)[0] == StartCommand(starts_server=True)
 
 
+def test_a_mounted_start_script_is_interpreted() -> None:
+    service = Service("kafka")
+    service.files.write(START, "export KAFKA_SSL_CLIENT_AUTH=required\nexec /etc/confluent/docker/launch")
+    assert interpret(service) == StartCommand(starts_server=True)
+    assert service.environment == {"KAFKA_SSL_CLIENT_AUTH": "required"}
+
+
 def test_overrides_exports_topics_users_and_files_take_effect() -> None:
     command, service = interpreted("""
         N=3; export KAFKA_NUM_PARTITIONS="${N}" KAFKA_A=${UNSET:-a}
@@ -73,6 +80,7 @@ EOF
         ("echo ssl.client.auth=required >> /opt/kafka/config/server.properties", "file inside the image"),
         ("kafka-configs --add-config producer_byte_rate=1 --entity-name a", "only SCRAM credentials"),
         ("echo 'open", "quote"),
+        pytest.param("A=aaaa" + "; A=$A$A" * 40, "has more than", id="doubling"),
     ],
 )
 def test_commands_with_unknown_effects_are_unsupported(script: str, reason: str) -> None:
