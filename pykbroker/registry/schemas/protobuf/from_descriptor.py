@@ -64,7 +64,7 @@ class DescriptorConverter:
     """
 
     def __init__(self, descriptor: FileDescriptorProto, *, keep_groups: bool = True) -> None:
-        """Without `keep_groups`, a group becomes a message field, as in Confluent. That changes its encoding."""
+        """Convert the declarations. Unless `keep_groups` is set, a group becomes a message field, as in Confluent."""
         self._descriptor = descriptor
         self._keep_groups = keep_groups
         self._pending_options: list[tuple[list[OptionElement], Any]] = []
