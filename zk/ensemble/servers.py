@@ -48,16 +48,19 @@ WRITES = frozenset(
         Op.MULTI,
     )
 )
-MAX_PENDING = 1_000  # The server stops reading from a client that has this many pending requests.
+# The server stops reading from a client that has this much pending. One client could otherwise overflow the link to the
+# leader.
+MAX_PENDING, MAX_PENDING_BYTES = 1_000, 1024 * 1024
 
 
 class PendingRequest:
     """A client request that waits for the leader. A completed `sync` has no `outcome`."""
 
-    __slots__ = ("frame", "is_done", "op", "outcome", "xid")
+    __slots__ = ("frame", "is_done", "op", "outcome", "size", "xid")
 
-    def __init__(self, xid: int, op: int, frame: bytes) -> None:
+    def __init__(self, xid: int, op: int, frame: bytes, size: int) -> None:
         self.xid, self.op, self.frame = xid, op, frame
+        self.size = size  # This includes the identities that are forwarded with it.
         self.is_done = False
         self.outcome: tuple[Txn, Applied] | None = None
 
@@ -70,6 +73,7 @@ class QuorumConnection(Connection):
     def __init__(self, server: Server, transport: Transport) -> None:
         super().__init__(server, transport)
         self._pending: deque[PendingRequest] = deque()
+        self._pending_bytes = 0
         self._outcome: tuple[Txn, Applied] | None = None  # The outcome of the request being completed.
 
     def submit(self, operation: Operation, xid: int) -> Applied:
@@ -84,8 +88,9 @@ class QuorumConnection(Connection):
     def _answer(self, frame: bytes) -> None:
         xid, op = proto.REQUEST_HEADER.unpack_from(frame)
         if self._waits_for_leader(op, frame):
-            if len(self._pending) < MAX_PENDING:
-                request = PendingRequest(xid, op, frame)
+            if len(self._pending) < MAX_PENDING and self._pending_bytes < MAX_PENDING_BYTES:
+                request = PendingRequest(xid, op, frame, len(frame) + sum(len(each.id) for each in self.who))
+                self._pending_bytes += request.size
                 self._pending.append(request)
                 self.server.forward(self, request)
                 return
@@ -100,6 +105,7 @@ class QuorumConnection(Connection):
         request.is_done, request.outcome = True, outcome
         while self._pending and self._pending[0].is_done:
             first = self._pending.popleft()
+            self._pending_bytes -= first.size
             self._outcome = first.outcome
             if first.op == Op.CLOSE_SESSION:
                 self.received += 1

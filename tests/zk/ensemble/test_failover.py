@@ -10,7 +10,8 @@ import trio
 
 from tests.zk.ensemble.simulated import PORT, TIMEOUTS, Ensemble, Server, with_ensemble
 from zk.ensemble import leader as leader_module
-from zk.ensemble import packets, replica
+from zk.ensemble import packets, peer_link, replica, servers
+from zk.link import Credential
 from zk.operations import Create
 
 
@@ -185,6 +186,25 @@ async def test_follower_whose_disk_hangs_is_disconnected(ensemble: Ensemble) -> 
         f"node {hanging.id}: it did not acknowledge" in each for each in messages(ensemble, "Disconnecting")
     )
     disk_responds.set()
+
+
+@with_ensemble()
+async def test_client_that_floods_a_follower_does_not_overflow_its_link_to_the_leader(
+    ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(peer_link, "MAX_UNSENT_BYTES", 2 * servers.MAX_PENDING_BYTES)
+    leader, follower, _ = await ensemble.roles()
+    follower.stop()
+    follower.start()
+    await ensemble.roles()
+    serving, credentials = follower.serving, [Credential("digest", b"%4000d:x" % each) for each in range(50)]
+    client = ensemble.new_client(follower, credentials=credentials)
+    await client.create("/a")
+    async with trio.open_nursery() as nursery:
+        for _ in range(100):
+            nursery.start_soon(client.set, "/a", b"")
+    assert follower.serving is serving
+    assert leader.replica.database.tree.nodes["/a"].version == 100
 
 
 @pytest.mark.parametrize(
