@@ -27,13 +27,15 @@ class InvalidField(ValueError):
     """A field has the wrong type. The message names the field."""
 
 
-def parse_json(text: str, parse_float: Callable[[str], Any] | None) -> Any:
-    """Parse strict JSON without stalling other threads. Raise ValueError or RecursionError.
+def parse_json(text: str, parse_float: Callable[[str], Any] | None, allow_nan: bool = False) -> Any:
+    """Parse JSON without stalling other threads. Raise ValueError or RecursionError.
+
+    With `allow_nan`, NaN and Infinity become strings, which is how Jackson writes them.
 
     The C parser holds the GIL until it is done, which takes 300 ms for a megabyte of empty arrays. So a long text goes
     through the standard library's Python parser.
     """
-    decoder = json.JSONDecoder(parse_float=parse_float, parse_constant=reject_constant)
+    decoder = json.JSONDecoder(parse_float=parse_float, parse_constant=str if allow_nan else reject_constant)
     if len(text) > MAX_C_PARSER_LENGTH:
         decoder.scan_once = json.scanner.py_make_scanner(decoder)  # type: ignore[attr-defined]
     return decoder.decode(text)

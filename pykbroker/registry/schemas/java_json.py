@@ -25,23 +25,24 @@ STRING_OR_COMMENT = re.compile(r'"(?:[^"\\]++|\\.)*+"?|//[^\n]*|/\*.*?(?:\*/|\Z)
 encode_scalar = json.JSONEncoder(ensure_ascii=False).encode
 
 
-def loads(text: str, *, allow_comments: bool = False, exact_numbers: bool = False) -> Json:
-    """Parse the text of a schema.
+def loads(text: str, *, allow_comments: bool = False, is_json_schema: bool = False) -> Json:
+    """Parse the text of a schema as Confluent's registry does, or raise InvalidSchema.
 
     Args:
-        allow_comments: Skip Java-style comments.
-        exact_numbers: Return fractions as Decimal, so that 1.10 keeps its digits.
-
-    Raises:
-        InvalidSchema: The text is not valid JSON.
+        allow_comments: Skip Java-style comments, which Avro allows.
+        is_json_schema: Allow NaN, Infinity and stray closing brackets at the end. Return fractions as Decimal, so that
+            1.10 keeps its digits.
     """
     if allow_comments and "/" in text:
         text = STRING_OR_COMMENT.sub(
             lambda match: match[0] if match[0][0] == '"' else "\n" * match[0].count("\n"), text
         )
     try:
-        return parse_json(text, parse_decimal if exact_numbers else None)
+        return parse_json(text, parse_decimal if is_json_schema else None, allow_nan=is_json_schema)
     except json.JSONDecodeError as error:
+        # Jackson ignores everything after the first value. Only punctuation is ignored here, so that no keyword is lost.
+        if is_json_schema and error.msg == "Extra data" and not text[error.pos :].strip("}],; \t\r\n"):
+            return loads(text[: error.pos], is_json_schema=True)
         raise InvalidSchema(f"the schema is not valid JSON: {explained(text, error, 1)}") from None
     except ValueError as error:
         raise InvalidSchema(f"the schema is not valid JSON: {error}") from None
@@ -49,9 +50,10 @@ def loads(text: str, *, allow_comments: bool = False, exact_numbers: bool = Fals
 
 def parse_decimal(text: str) -> Decimal:
     try:
-        return Decimal(text)
+        number = Decimal(text)
     except InvalidOperation:
         raise ValueError(f"the exponent of {text:.50} is out of range") from None
+    return number or number.copy_abs()  # Java's BigDecimal has no negative zero.
 
 
 def check_depth(value: Json) -> None:

@@ -169,6 +169,13 @@ def test_canonical_text_keeps_numbers_and_key_order() -> None:
     schema = parse("JSON", '{ "title": "é\\u0001", "maximum": 1.10,\n "minimum": 1e2 }')
     assert schema.text == '{"title":"é\\u0001","maximum":1.10,"minimum":1E+2}'
     assert schema.normalized == '{"maximum":1.10,"minimum":1E+2,"title":"é\\u0001"}'
+    assert parse("JSON", '{"default": -0.0}').text == '{"default":0.0}'
+
+
+def test_stray_brace_is_ignored_unless_keywords_follow_it() -> None:
+    assert parse("JSON", '{"default": NaN}}').text == '{"default":"NaN"}'
+    with pytest.raises(InvalidSchema, match="not valid JSON"):
+        parse("JSON", '{"type": "object"}, "required": ["a"]}')
 
 
 def test_reference_is_resolved_by_name_and_base_uri() -> None:
@@ -232,6 +239,8 @@ def test_missing_library_error_names_the_fix(monkeypatch: pytest.MonkeyPatch) ->
         ({"pattern": r"^\Qv1.\E\d+$"}, "v1.22", "v1x22"),
         ({"$schema": "http://json-schema.org/draft-04/schema#", "type": "object", "required": []}, {}, 1),
         ({"required": ["id", "id"]}, {"id": 1}, {}),
+        ({"type": "array", "items": {"$ref": "#unknown"}}, [[]], [1]),
+        (NUMBER | {"default": float("nan")}, 1, "a"),
         (STRING | {"examples": "abc"}, "a", 1),
         (
             {"$schema": DRAFT_2020, "properties": {"id": STRING | {"$id": "#/properties/id"}}},

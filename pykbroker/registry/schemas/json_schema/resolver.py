@@ -11,7 +11,13 @@ from typing import NamedTuple
 from urllib.parse import unquote, urljoin
 
 from pykbroker.registry.schemas.java_json import children
-from pykbroker.registry.schemas.json_schema.keywords import REFERENCE_KEYWORDS, Json, draft_of, is_schema
+from pykbroker.registry.schemas.json_schema.keywords import (
+    MODERN_DRAFTS,
+    REFERENCE_KEYWORDS,
+    Json,
+    draft_of,
+    is_schema,
+)
 
 MAX_BASE_URI_LENGTH = 2048
 """A longer base URI is not applied, because every relative `$id` would make a copy of it."""
@@ -94,13 +100,14 @@ class Resolver:
         address, _, fragment = reference.partition("#")
         uri = join_uri(scope.base, address)
         fallback = self._targets.get((join_uri("", address), "")) if address else scope.document
+        is_anchor = fragment[:1] not in ("", "/")
+        if is_anchor and ((uri, fragment) in self._targets or self.draft in MODERN_DRAFTS):
+            return self._targets.get((uri, fragment))
+        # In the older drafts, Confluent takes an unknown anchor for a pointer, and ignores the text before the first slash.
         for resource in self._targets.get((uri, "")), fallback:
-            if not fragment or fragment.startswith("/"):
-                target = follow_pointer(resource, fragment)
-                if is_schema(target):
-                    return target
-        if (uri, fragment) in self._targets:
-            return self._targets[uri, fragment]
+            target = follow_pointer(resource, fragment)
+            if is_schema(target):
+                return target
         return True if uri.partition("://")[2].startswith("json-schema.org/") else None
 
 

@@ -31,7 +31,7 @@ class JsonSchema(Schema):
 
     @classmethod
     def of(cls, text: str, references: Sequence[Reference], is_stored: bool) -> JsonSchema:
-        node = java_json.loads(text, exact_numbers=True)
+        node = java_json.loads(text, is_json_schema=True)
         schema = cls(java_json.dumps(node), references, node)
         if not is_stored:
             if not is_schema(node):
