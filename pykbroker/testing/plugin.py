@@ -22,6 +22,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import pytest
 
+from pykbroker.name_clashes import describe_clash
+
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.cluster import Cluster
@@ -68,6 +70,12 @@ def leave_asserts_alone(pluginmanager: pytest.PytestPluginManager) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+
+
+def pytest_report_header() -> str | None:
+    """Warn if the project has its own `wire` or `zk` module."""
+    clash = describe_clash()
+    return clash and f"pykbroker: {clash}"
 
 
 @pytest.fixture(scope="session")
