@@ -2,6 +2,7 @@
 reference.
 
     pytest compat-tests                              a pykbroker of our own, stopped at the end
+    pytest compat-tests --emulate 3.9                a pykbroker that emulates this release of Apache Kafka
     pytest compat-tests --bootstrap HOST:PORT        whatever answers there; restarts are skipped (`pykbroker conformance`)
     pytest compat-tests --start 'COMMAND {port}'     any broker, started by this command, and again when it dies
     pytest compat-tests --reference [4.4.0]          Apache Kafka, started for the run
@@ -54,6 +55,7 @@ Broker = BrokerProcess | Cluster | ForeignBroker
 # What pykbroker is given of observable.properties. Its addresses and certificates are made for the run.
 PYKBROKER_PARTS = ("time", "size", "validation", "classes", "security")
 MADE_FOR_THE_RUN = ("listeners", "ssl.")
+OTHER_BROKERS = ("--bootstrap", "--start", "--reference", "--peer")
 OURS = (PykbrokerProcess, PykbrokerCluster, ApacheKafka, KafkaCluster)
 """Brokers that are started with all listeners and users."""
 
@@ -121,6 +123,8 @@ def pytest_configure(config: pytest.Config) -> None:
             check_answers(address)
             reporter = config.pluginmanager.get_plugin("conformance-reporter")
             config.pluginmanager.register(Lifeline(address, reporter), "conformance-lifeline")
+    if config.getoption("--emulate") and any(map(config.getoption, OTHER_BROKERS)):
+        raise pytest.UsageError(f"--emulate applies only to pykbroker: omit {', '.join(OTHER_BROKERS)}")
     command = config.getoption("--start")
     if (
         command
@@ -290,10 +294,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(
         key=lambda item: (HERE in item.path.parents, "own_broker" not in getattr(item, "fixturenames", ()))
     )
-    others = [config.getoption(option) for option in ("--bootstrap", "--start", "--reference", "--peer")]
+    others = [config.getoption(option) for option in OTHER_BROKERS]
     given = config.getoption("--known-failures")
     if given or not any(others):
         known_failures.mark(items, known_failures_of(given or str(HERE / "known_failures.txt")))
+        if config.getoption("--emulate"):
+            known_failures.mark(items, known_failures_of(str(HERE / "known_failures_emulated.txt")))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -15,6 +15,7 @@ from pykbroker_conformance.frame.brokers import eventually
 from pykbroker_conformance.frame.connection import Closed
 from pykbroker_conformance.frame.kafka import Kafka, Topic, fetch_request
 from pykbroker_conformance.frame.messages import make
+from pykbroker_conformance.frame.share_groups import ShareMember
 from pykbroker_conformance.frame.subject import Subject
 from wire.catalog import apis
 from wire.errors import ErrorCode
@@ -149,6 +150,10 @@ def group_responses(kafka: Kafka, topic: Topic) -> dict[str, Any]:
     if kafka.announces(OffsetCommitRequest, 9):
         code = groups.commit(kafka, group, topic, generation_id_or_member_epoch=0)
         found["unknown_group_commit_error"] = code
+    if kafka.subject.features.get("share.version"):
+        member = ShareMember(kafka, kafka.group(), topic)
+        assert member.join().error_code == 0
+        found["assigns_in_first_share_heartbeat"] = bool(member.assigned)
     groups.commit(kafka, group, topic)
     (row,) = kafka.ask(DescribeGroupsRequest(groups=[group], include_authorized_operations=True)).groups
     return found | {"group_operations": row.authorized_operations}

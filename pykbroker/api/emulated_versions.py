@@ -28,12 +28,13 @@ if TYPE_CHECKING:
 
 BROKER_CLIENT_ID = re.compile(r"broker-\d+-")
 FIRST_PRODUCE_WITH_BATCHES = 3
+KNOWN_APIS = dict(sorted((api.key, api) for api in (*APIS, *QUORUM_APIS)))
 
 
 def advertised_versions(broker: Services, release: Release) -> dict[int, Range]:
     """Return the version range of each API key that the release and pykbroker have in common."""
     found = {}
-    for api in APIS if broker.znodes.is_shared else sorted([*APIS, *QUORUM_APIS], key=lambda api: api.key):
+    for api in APIS if broker.znodes.is_shared else KNOWN_APIS.values():
         lowest, highest = release.apis.get(api.name, (0, -1))
         lowest, highest = max(lowest, api.lowest), min(highest, api.highest)
         if lowest <= highest:
@@ -68,19 +69,19 @@ class EmulatingDispatcher(Dispatcher):
             return super()._bind(key, version) if key in BY_KEY else self._bind_quorum_api(key, version)
         if key == API_VERSIONS:
             return self._unsupported_api_versions
+        api = KNOWN_APIS.get(key)
+        name = f"API key {key}" if api is None else api.name
+        accepted = f"only versions {lowest} to {highest}" if key in self._accepted else "no version of it"
+        reason = f"it sent {name} v{version}, but the emulation of {self._release} accepts {accepted}"
+        if api is None or key not in BY_KEY or not api.lowest <= version <= api.highest:
+            raise ProtocolError(reason)
         bound = super()._bind(key, version)
         assert bound is not None
-        problem = (
-            f"accepts only versions {lowest} to {highest}"
-            if key in self._accepted
-            else "does not have this API"
-        )
-        reason = f"it sent {bound.api.name} v{version}, but {self._release} {problem} (pykbroker.emulate)"
         bound.handle = partial(handle_for_brokers, bound.handle, reason)
         return bound
 
     def _bind_quorum_api(self, key: int, version: int) -> Bound:
-        bound = Bound(next(api for api in QUORUM_APIS if api.key == key), version)
+        bound = Bound(KNOWN_APIS[key], version)
         for around in self._around:
             bound.handle = around(bound)
         self._bound[key, version] = bound

@@ -15,13 +15,16 @@ from wire.errors import ErrorCode
 class Behavior:
     """The responses that vary between pykbroker and the releases of Kafka.
 
-    The name in brackets is the row of docs/differences.md.
+    The name in brackets is the row of docs/differences.md. api/single_voter.py covers [no-quorum].
     """
 
     # --- settings
 
     defaults: Mapping[str, str] = {}
-    """Default values that replace those in the tables of settings. [compressed-records, transaction-version]"""
+    """Default values that replace those in the tables of settings.
+
+    [compressed-records, single-broker-defaults, transaction-version]
+    """
     absent_settings: Container[str] = ()
     """Broker settings that DescribeConfigs omits."""
     topic_settings: Container[str] | None = None
@@ -38,7 +41,9 @@ class Behavior:
     # --- topics
 
     auto_creation_error: int = ErrorCode.NONE
-    """The error that Metadata returns for a topic that the request has just created. [auto-created-at-once]"""
+    """The error that Metadata returns for a topic that was just auto-created. [auto-created-at-once]"""
+    auto_creation_ms = 250
+    """How long Metadata returns that error. librdkafka asks twice in a row, and Kafka is not done by then."""
     assigns_offline_brokers = True
     """Whether new partitions may get replicas on brokers that are down. [replicas-of-who-is-away]"""
     checks_partition_count_first = False
@@ -63,6 +68,8 @@ class Behavior:
     """The error of OffsetCommit v9 for a member of a group that does not exist."""
     group_operations = -1
     """A mask for the authorized operations that are reported for a group."""
+    assigns_in_first_share_heartbeat = True
+    """Whether the first heartbeat in a new share group waits for the member's partitions. [shared-at-once]"""
     lists_idle_transactions = False
     """Whether the duration filter of ListTransactions matches IDs that never began a transaction. [nothing-open]"""
 

@@ -26,6 +26,8 @@ LEVEL_SETTINGS = {
 with group.coordinator.rebalance.protocols alone, and every later release starts at level 1 like pykbroker."""
 ALWAYS = {
     "pykbroker.validate.all.records": "true",
+    "group.initial.rebalance.delay.ms": "3000",
+    "group.streams.initial.rebalance.delay.ms": "3000",
     "log.message.timestamp.after.max.ms": str(2**63 - 1),  # a release without this setting has no limit
 }
 """The defaults of every emulation, unless the recording has another value."""

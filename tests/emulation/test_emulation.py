@@ -10,6 +10,7 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli.serve import read_serve, with_emulation
+from pykbroker.config.behavior import Behavior
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.loading import load
 from pykbroker.errors import ApiError, ConfigError
@@ -62,7 +63,8 @@ def emulating(version: str, settings: Mapping[str, object] | None = None) -> Ite
     [
         ("2.8", MetadataRequest(), 12, "Kafka 2.8 in ZooKeeper mode accepts only versions 0 to 11"),
         ("4.0", FetchRequest(), 3, "Kafka 4.0 in KRaft mode accepts only versions 4 to 17"),
-        ("3.7", DescribeTopicPartitionsRequest(), 0, "Kafka 3.7 in ZooKeeper mode does not have this API"),
+        ("3.7", DescribeTopicPartitionsRequest(), 0, "Kafka 3.7 in ZooKeeper mode accepts no version of it"),
+        ("3.7", DescribeQuorumRequest(), 0, "DescribeQuorum v0, but the emulation of Kafka 3.7"),
     ],
 )
 def test_version_outside_the_release_closes_the_connection(
@@ -109,6 +111,18 @@ def test_consumer_protocol_needs_a_setting_before_4_0(
         assert kafka.ask(request, 0).error_code == error
 
 
+def test_auto_created_topic_stays_unknown_for_a_moment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Behavior, "auto_creation_ms", 3_600_000)
+    request = make(MetadataRequest, {"topics": [{"name": "orders"}]})
+    with Broker(emulate="3.9") as broker, client_of(broker) as kafka:
+        for _ in range(2):
+            (topic,) = kafka.ask(request).topics
+            assert (topic.error_code, topic.partitions) == (ErrorCode.LEADER_NOT_AVAILABLE, [])
+        broker.clock.advance(hours=1)
+        (topic,) = kafka.ask(request).topics
+        assert (topic.error_code, len(topic.partitions)) == (0, 1)
+
+
 @pytest.mark.parametrize(("release", "error"), [("2.8", 0), ("3.9", 0), ("4.0", ErrorCode.INVALID_TIMESTAMP)])
 def test_future_timestamps_are_rejected_from_4_0(release: str, error: int) -> None:
     with emulating(release) as kafka:
@@ -127,10 +141,13 @@ def test_topic_setting_of_another_release_is_rejected(release: str, name: str) -
         broker.create_topic("orders", config={name: 1000})
 
 
-def test_given_setting_overrides_the_default_of_the_release() -> None:
-    name = "pykbroker.validate.all.records"
-    assert BrokerConfig({"pykbroker.emulate": "4.1"}).boolean(name)
-    assert not BrokerConfig({"pykbroker.emulate": "4.1", name: "false"}).boolean(name)
+@pytest.mark.parametrize(
+    ("name", "default", "given"),
+    [("pykbroker.validate.all.records", "true", "false"), ("group.initial.rebalance.delay.ms", "3000", "0")],
+)
+def test_given_setting_overrides_the_default_of_the_release(name: str, default: str, given: str) -> None:
+    assert BrokerConfig({"pykbroker.emulate": "4.1"}).value(name) == default
+    assert BrokerConfig({"pykbroker.emulate": "4.1", name: given}).value(name) == given
 
 
 def test_update_features_keeps_to_the_release() -> None:

@@ -39,7 +39,7 @@ async def handle(ctx: Context, request: AlterClientQuotasRequest) -> AlterClient
     for each in wanted:
         await turns.others()
         outcome.append(await alter(ctx, each, request.validate_only))
-    return await ctx.compute(answer, ctx, wanted, outcome)
+    return await ctx.compute(answer, wanted, outcome, ctx.broker.config.behavior.altered_entity_order)
 
 
 def entities(request: AlterClientQuotasRequest) -> list[Wanted]:
@@ -76,9 +76,8 @@ async def alter(ctx: Context, wanted: Wanted, validate_only: bool) -> ApiError |
 
 
 def answer(
-    ctx: Context, wanted: Iterable[Wanted], outcome: Iterable[ApiError | None]
+    wanted: Iterable[Wanted], outcome: Iterable[ApiError | None], order: Sequence[str] = ()
 ) -> AlterClientQuotasResponse:
-    order = ctx.broker.config.behavior.altered_entity_order
     return AlterClientQuotasResponse(
         entries=[row(ordered(each.entity, order), error) for each, error in zip(wanted, outcome, strict=True)]
     )
@@ -92,7 +91,7 @@ def row(entity: Iterable[tuple[str, str | None]], error: ApiError | None) -> Res
     )
 
 
-def refuse(ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
+def refuse(_ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
     """The answer to a request that failed as a whole."""
     wanted = entities(request)
-    return answer(ctx, wanted, [error] * len(wanted))
+    return answer(wanted, [error] * len(wanted))

@@ -71,11 +71,15 @@ def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> Met
     topics: list[TopicImage] = []
     errors: list[MetadataResponseTopic] = []
     missing: list[str] = []
+    pending_error = ctx.broker.config.behavior.auto_creation_error
     for name, topic_id in _wanted(ctx, asked):
         if topic_id == ZERO_ID:
             topic = image.topics.get(name)
             if topic is None:
                 missing.append(name)
+                continue
+            if pending_error and ctx.broker.controller.topic_auto_creation.is_pending(topic):
+                errors.append(_error(ErrorCode(pending_error), name))
                 continue
         else:
             topic = image.topic_by_id(topic_id)
@@ -129,13 +133,13 @@ async def _create(ctx: Context, request: MetadataRequest, found: Incomplete) -> 
     refused = await ctx.broker.controller.topic_auto_creation.create(missing)
     image: ClusterImage = ctx.broker.metadata.image
     charge = ctx.changes_topics(told_since=NEVER)
-    error_after_creation = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
+    pending_error = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
     for name in missing:
         topic = image.topics.get(name)
         if topic is not None:
             charge(len(topic.partitions))
-            if error_after_creation:
-                errors.append(_error(error_after_creation, name))
+            if pending_error:
+                errors.append(_error(pending_error, name))
             else:
                 topics.append(topic)
         else:

@@ -30,6 +30,7 @@ def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> AtOnceOrLater[S
         client_host="/" + ctx.connection.peer_host,  # as Java prints an address
         rack_id=request.rack_id,
         topics=request.subscribed_topic_names,
+        waits=ctx.broker.config.behavior.assigns_in_first_share_heartbeat,
     )
     return ctx.ask(ctx.broker.groups, request.group_id, command, answer, has_many_topics)
 

@@ -63,6 +63,10 @@ class TopicAutoCreation:
         self._connect = connect
         self._refusals = Repetitions(clock.monotonic_ms)
         self._missed: set[str] = set()  # topics of USES that could not be created, which was told
+        self._clock = clock
+        self._pending_until_ms: Mapping[
+            bytes, float
+        ] = {}  # by topic ID; replaced as a whole, since threads read it
 
     async def create(self, names: Iterable[str]) -> Mapping[str, ErrorCode]:
         """Create the topics that are missing, with the broker's defaults; the code of each that could not be.
@@ -78,7 +82,10 @@ class TopicAutoCreation:
                 refused[name] = ErrorCode.LEADER_NOT_AVAILABLE  # it is there, and may be mended
             else:
                 wanted.append(internal_topic(name, self._config()) or NewTopic(name))
-        for topic, result in zip(wanted, await self.create_anywhere(wanted), strict=True):
+        results = await self.create_anywhere(wanted)
+        if self._config().behavior.auto_creation_error:
+            self._mark_pending(each for each in results if isinstance(each, TopicImage))
+        for topic, result in zip(wanted, results, strict=True):
             if isinstance(result, ApiError):
                 if self._refusals.count((topic.name, result.code)):  # clients ask twice a second
                     by = (
@@ -91,6 +98,17 @@ class TopicAutoCreation:
                     )
                 refused[topic.name] = result.code
         return refused
+
+    def _mark_pending(self, topics: Iterable[TopicImage]) -> None:
+        now_ms = self._clock.monotonic_ms()
+        until_ms = now_ms + self._config().behavior.auto_creation_ms
+        earlier = {key: ms for key, ms in self._pending_until_ms.items() if ms > now_ms}
+        self._pending_until_ms = {topic.topic_id: until_ms for topic in topics} | earlier
+
+    def is_pending(self, topic: TopicImage) -> bool:
+        """Return whether an emulation still reports this auto-created topic as being created."""
+        until_ms = self._pending_until_ms.get(topic.topic_id)
+        return until_ms is not None and self._clock.monotonic_ms() < until_ms
 
     def tell(self, names: Sequence[str]) -> None:
         """A client would have them made, which the settings forbid: it asks again, and may never say why it waits."""
