@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 
 from wire.records.batch import Codec, read_header
 from wire.records.compression import compress, decompress
-from wire.records.convert import batch_of_messages, messages_of_batch
+from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import open_wrapper, read_messages, write_message
 from wire.records.parsing import summarize_records
 from wire.records.record import Record, build_batch, read_records, unpack_records
@@ -253,18 +253,18 @@ def our_messages(magic: int) -> Format:
 
 def our_wrappers(magic: int, codec: Codec) -> Format:
     batch = build_batch(RECORDS, codec=codec)
-    wrapper = next(read_messages(messages_of_batch(batch, read_header(batch), 0, magic)))
+    wrapper = next(read_messages(batch_to_messages(batch, read_header(batch), 0, magic)))
     return Format(f"v{magic}, {codec.name.lower()}", None, lambda: list(open_wrapper(wrapper)))
 
 
 def our_conversion(magic: int, codec: Codec) -> Format:
     batch = build_batch(RECORDS, codec=codec)
     header = read_header(batch)
-    data = messages_of_batch(batch, header, 0, magic)
+    data = batch_to_messages(batch, header, 0, magic)
     return Format(
         f"v{magic}, {codec.name.lower()}: from v2, to v2",
-        lambda: messages_of_batch(batch, header, 0, magic),
-        lambda: batch_of_messages(read_messages(data)),
+        lambda: batch_to_messages(batch, header, 0, magic),
+        lambda: messages_to_batch(read_messages(data)),
     )
 
 

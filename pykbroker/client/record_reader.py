@@ -18,7 +18,7 @@ from pykbroker.machine.clock import SystemClock
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.record import Record
-from wire.records.visible import offset_behind, visible_batches
+from wire.records.visible import next_fetch_offset, visible_batches
 
 MOST_BYTES = 8 * 1024 * 1024
 MOST_BYTES_OF_ONE = 1024 * 1024
@@ -147,7 +147,7 @@ class RecordReader:
             raise refusal(row.error_code, None, f"{self._topic}-{number} at offset {since}")
         data = bytes(row.records or b"")
         try:
-            self.positions[number] = max(since, offset_behind(data))
+            self.positions[number] = max(since, next_fetch_offset(data))
         except WireError as error:
             raise self._unreadable(number, error) from error
         aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]

@@ -38,7 +38,7 @@ from pykbroker.log.index import MAX_RELATIVE
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader, Buffer
 from wire.records.parsing import RawRecord, RawRecords
 from wire.records.record import unpack_records
-from wire.records.retain import with_records, without_records
+from wire.records.retain import empty_batch, retain_records
 
 MOST_SEGMENTS = 50
 """Segments that become one at once: the loop renames three files of each in one go."""
@@ -198,27 +198,27 @@ class Pass:
         if header.is_control:
             return self._marker(batch, header) if is_void else batch
         if is_void:
-            return without_records(header) if self._keeps_a_producer(header) else None
+            return empty_batch(header) if self._keeps_a_producer(header) else None
         data = unpack_records(batch, header)
         kept, has_tombstones = self._kept(data, header)
         if not kept:
-            return without_records(header) if self._keeps_a_producer(header) else None
+            return empty_batch(header) if self._keeps_a_producer(header) else None
         has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
         if has_tombstones and not has_horizon:
-            return with_records(header, data, kept, self.now_ms + self.delete_retention_ms)
+            return retain_records(header, data, kept, self.now_ms + self.delete_retention_ms)
         if len(kept) == header.count:
             return batch
-        return with_records(header, data, kept)
+        return retain_records(header, data, kept)
 
     def _marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
         """One that ends nothing any more: it gets its time, and goes after it."""
         if not header.attributes & DELETE_HORIZON_BIT:
             data = unpack_records(batch, header)
             kept = list(RawRecords(data, header))
-            return with_records(header, data, kept, self.now_ms + self.delete_retention_ms)
+            return retain_records(header, data, kept, self.now_ms + self.delete_retention_ms)
         if not self._is_expired(header):
             return batch
-        return without_records(header) if self._keeps_a_producer(header) else None
+        return empty_batch(header) if self._keeps_a_producer(header) else None
 
     def _is_expired(self, header: BatchHeader) -> bool:
         """Whether nobody needs the tombstones of this batch any more, or its marker."""

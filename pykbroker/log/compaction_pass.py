@@ -38,7 +38,7 @@ from pykbroker.log.segment import (
     offset_name,
 )
 from wire.records.batch import BatchHeader, Buffer, CorruptBatch, InvalidRecord, read_header
-from wire.records.retain import without_records
+from wire.records.retain import empty_batch
 
 PACE_BYTES = 64 * 1024  # read or written between two calls of `pace`
 
@@ -219,7 +219,7 @@ class CompactionJob:
                 bases.append(following.base_offset)
                 left_out = self._copy(following, new) if following.size else left_out
             if left_out is not None:
-                self._append(new, without_records(left_out), left_out)
+                self._append(new, empty_batch(left_out), left_out)
             new.seal()
             new.aborted.save()
             last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"

@@ -12,7 +12,7 @@ from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
 from wire.records.batch import CorruptBatch, InvalidRecord, iterate_batches
 from wire.records.compression import TooLarge
-from wire.records.convert import batch_of_messages, messages_of_batch
+from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import UnsupportedCodec, message_bounds, read_messages, verify_crc
 
 # Records that one read converts, with the last batch's: 2-4 us each, for which its consumer waits.
@@ -36,7 +36,7 @@ def convert_up(records: Buffer, max_message_bytes: int) -> bytes:
                     f"a message of {end - begin} bytes, and max.message.bytes is {max_message_bytes}",
                 )
             verify_crc(data, begin, end)
-        return batch_of_messages(read_messages(data, verify=False))
+        return messages_to_batch(read_messages(data, verify=False))
     except CorruptBatch as error:
         raise ApiError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
     except InvalidRecord as error:
@@ -57,7 +57,7 @@ def convert_down(records: Buffer, magic: int, from_offset: int, budget: int) -> 
     next_offset = from_offset
     for position, header in iterate_batches(records):
         try:
-            piece = messages_of_batch(records, header, position, magic, from_offset)
+            piece = batch_to_messages(records, header, position, magic, from_offset)
         except (CorruptBatch, InvalidRecord) as error:
             if pieces:
                 break

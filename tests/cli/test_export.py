@@ -23,7 +23,7 @@ from wire.records.json_lines import line_of, record_of
 from wire.records.markers import EndMarker, build_marker
 from wire.records.parsing import RawRecords
 from wire.records.record import Record, build_batch, unpack_records
-from wire.records.retain import with_records
+from wire.records.retain import retain_records
 
 ODD = [
     Record(0, 1_700_000_000_000, None, b""),
@@ -276,7 +276,7 @@ def test_segments_of_a_compacted_topic(tmp_path: Path) -> None:
     transactional = {"producer_epoch": 0, "attributes": TRANSACTIONAL_BIT}
     (tmp_path / "orders-3").mkdir()
     (tmp_path / "orders-3" / f"{10:020}.log").write_bytes(
-        with_records(header, data, kept, delete_horizon_ms=1000)
+        retain_records(header, data, kept, delete_horizon_ms=1000)
         + build_batch([Record(0, 20, None, b"kept")], base_offset=14, producer_id=2, **transactional)
         + build_marker(EndMarker(True, 0), 2, 0, 21)
         + build_batch([Record(0, 20, None, b"left open")], base_offset=16, producer_id=2, **transactional)
@@ -314,10 +314,10 @@ def test_mistakes(run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.
         Path(name).write_bytes(data)
     Path("empty").mkdir()
     mistakes = {
-        "import typo.jsonl --dry-run": "typo.jsonl, line 3: this is no record; give for example",
+        "import typo.jsonl --dry-run": "typo.jsonl, line 3: this is not a record; expected an object such as",
         "import half.jsonl --dry-run": "half.jsonl, line 2: a text has no end",
-        "import unknown.jsonl": "a record has no 'kye'; it has headers, key,",
-        "import object.jsonl": "write JSON in it as a text",
+        "import unknown.jsonl": "unknown field 'kye'; the fields of a record are headers, key,",
+        "import object.jsonl": "write nested JSON as a string",
         "import array.jsonl": "array.jsonl, line 1 is longer than 200 bytes",
         "import time.jsonl": "timestamp '2026': no time; give one such as",
         "import five.jsonl": "`pykbroker topic alter orders --partitions 5` adds some, --by-key needs none",

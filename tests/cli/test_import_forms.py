@@ -126,11 +126,11 @@ def test_the_timestamps_of_an_export_are_what_they_are(made: Any) -> None:
         ("key,value\n42,\n", "line 2: its value is empty, which may be an empty text"),
         ("key,value\n42,a,b\n", "line 2: it has 3 fields, and the first line has 2 names"),
         ("key,value\n42,a\n43,\xff\n", "line 3: it is not in UTF-8; save the file so"),
-        ("value,time\na,b\n", "line 2: a record has no 'time'"),
+        ("value,time\na,b\n", "line 2: unknown field 'time'"),
         ("a book\n", "line 1: this is text; give lines such as"),
         ('{"value": 42}', 'value is the number 42; write "42" for the text, or'),
         ('{"key": 42, "value": "a"}', "key is the number 42"),
-        ('{"value": {"id": 1}}', "write JSON in it as a text"),
+        ('{"value": {"id": 1}}', "write nested JSON as a string"),
         ('{"id": 1}', "`pykbroker produce` makes a record of each line"),
         ('{"value": "a", "timestamp": "01/02/2026"}', "it may be 2026-02-01 or 2026-01-02"),
         ('{"value": "a", "payload": "b"}', "it has value twice"),
@@ -207,10 +207,13 @@ def test_parquet_that_may_mean_two_things(made: Any, tmp_path: Path) -> None:
     for columns, said in (
         ({"key": [42]}, "key is of the type int64, so a record may get the text '42', or the bytes"),
         ({"key": [[1]]}, "key is of the type list"),
-        ({"timestamp": [[1]]}, "timestamp is no whole number"),
-        ({"partition": [-1]}, "partition is no whole number from 0"),
+        ({"timestamp": [[1]]}, "timestamp must be an integer"),
+        ({"partition": [-1]}, "partition must be an integer from 0"),
         ({"Value": ["b"]}, "both are its value"),
-        ({"headers": [[{"title": "a", "value": "b"}]]}, 'a header is no {"name": ..., "value": ...}'),
+        (
+            {"headers": [[{"title": "a", "value": "b"}]]},
+            'a header must have the form {"name": ..., "value": ...}',
+        ),
     ):
         told, records = made(parquet(tmp_path, value=["a"], **columns), "r.parquet")
         assert said in told

@@ -127,11 +127,11 @@ def test_records_and_groups(broker: Broker, control: Control) -> None:
     ("body", "said"),
     [
         ({"value": "x"}, "needs the topic"),
-        ({"topic": "t", "key": "x"}, "this is no record"),
-        ({"topic": "t", "value": {"a": 1}}, "write JSON in it as a text"),
-        ({"topic": "t", "value": "x", "key": {"base64": "/w"}}, "key is no base64"),
-        ({"topic": "t", "value": "x", "headers": {"a": "b"}}, "headers is no list"),
-        ({"topic": "t", "values": ["x"]}, "this is no record"),
+        ({"topic": "t", "key": "x"}, "this is not a record"),
+        ({"topic": "t", "value": {"a": 1}}, "write nested JSON as a string"),
+        ({"topic": "t", "value": "x", "key": {"base64": "/w"}}, "key is not valid base64"),
+        ({"topic": "t", "value": "x", "headers": {"a": "b"}}, "headers must be a list"),
+        ({"topic": "t", "values": ["x"]}, "this is not a record"),
     ],
 )
 def test_no_record_is_made_of_what_is_none(control: Control, body: Any, said: str) -> None:

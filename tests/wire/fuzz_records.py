@@ -13,7 +13,7 @@ from wire.errors import WireError
 from wire.records import batch as batches
 from wire.records.batch import MAGIC_OFFSET, MAGIC_V2, Codec, iterate_batches, read_header, verify_crc
 from wire.records.compression import compress
-from wire.records.convert import batch_of_messages, messages_of_batch
+from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import build_wrapper, open_wrapper, read_messages, write_message
 from wire.records.parsing import summarize_records
 from wire.records.record import Record, build_batch, read_records, unpack_records
@@ -86,8 +86,8 @@ def read_batches(data: Any) -> None:
             lambda at, head: verify_crc(data, head, at),
             lambda at, head: read_records(data, head, at, UNPACKED_BYTES),
             lambda at, head: summarize_records(unpack_records(data, head, at, UNPACKED_BYTES), head),
-            lambda at, head: messages_of_batch(data, head, at, 0, limit=UNPACKED_BYTES),
-            lambda at, head: messages_of_batch(data, head, at, 1, limit=UNPACKED_BYTES),
+            lambda at, head: batch_to_messages(data, head, at, 0, limit=UNPACKED_BYTES),
+            lambda at, head: batch_to_messages(data, head, at, 1, limit=UNPACKED_BYTES),
             arguments=(pos, header),
         )
 
@@ -96,7 +96,7 @@ def read_set(data: bytes) -> None:
     """Every message, as if its checksum were right too, and the set as a batch."""
     try_all(
         lambda: consume(read_messages(data)),
-        lambda: batch_of_messages(read_messages(data, verify=False), UNPACKED_BYTES),
+        lambda: messages_to_batch(read_messages(data, verify=False), UNPACKED_BYTES),
     )
     for message in read_messages(data, verify=False):
         if message.codec != Codec.NONE:

@@ -1,14 +1,14 @@
-"""Record batches, message format v2 (KIP-98): the 61-byte header, the checksum, and walking a run of batches.
+"""Record batches of message format v2 (KIP-98): the 61-byte header, the CRC, and iteration over consecutive batches.
 
     base_offset int64 | batch_length int32 | partition_leader_epoch int32 | magic int8 | crc uint32
     | attributes int16 | last_offset_delta int32 | base_timestamp int64 | max_timestamp int64
     | producer_id int64 | producer_epoch int16 | base_sequence int32 | count int32 | records ...
 
-`batch_length` counts what follows it, so a batch takes `batch_length + 12` bytes. The checksum (CRC-32C) covers everything
-from `attributes` to the end: a broker may write base offset and leader epoch, which stand before it, without touching the
-rest. That is what makes an append cheap: sixteen fresh bytes, and the records as they were received.
+`batch_length` counts the bytes after it, so a batch has `batch_length + 12` bytes. The CRC-32C covers everything from
+`attributes` to the end, so a broker can set the base offset and the leader epoch without touching the rest. That makes an
+append cheap: it writes 16 new bytes, followed by the rest of the batch as it was received.
 
-Everything here works on any buffer and copies nothing.
+These functions accept any buffer and do not copy the records. Kafka's counterpart is DefaultRecordBatch.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ Buffer = bytes | bytearray | memoryview
 
 HEADER = Struct(">qiibIhiqqqhii")
 HEADER_SIZE = HEADER.size  # 61
-LOG_OVERHEAD = 12  # base_offset and batch_length: what stands before the bytes that batch_length counts
+LOG_OVERHEAD = 12  # base_offset and batch_length, which batch_length does not count
 PREFIX = Struct(">qii")  # base_offset, batch_length, partition_leader_epoch
 PREFIX_SIZE = PREFIX.size  # 16
 CRC_OFFSET = 17
 ATTRIBUTES_OFFSET = 21  # where the checksummed part begins
 MAGIC_OFFSET = 16
 MAGIC_V2 = 2
-LEGACY_OVERHEAD_MIN = 14  # the smallest body of a v0 message: no announced size may be below
+LEGACY_OVERHEAD_MIN = 14  # the smallest body of a v0 message, and so the smallest valid length in any format
 
 CODEC_MASK = 0x07
-TIMESTAMP_TYPE_BIT = 0x08  # set: LogAppendTime, every record has the batch's max_timestamp
+TIMESTAMP_TYPE_BIT = 0x08  # if set, the type is LogAppendTime and every record has the batch's max_timestamp
 TRANSACTIONAL_BIT = 0x10
 CONTROL_BIT = 0x20
 DELETE_HORIZON_BIT = 0x40  # KIP-534: base_timestamp is the delete horizon
@@ -47,15 +47,15 @@ NO_LEADER_EPOCH = -1
 
 
 class CorruptBatch(WireError):
-    """Bytes that are no record batch, or one whose checksum is wrong (CORRUPT_MESSAGE)."""
+    """The bytes are not a record batch, or its CRC is wrong (CORRUPT_MESSAGE)."""
 
 
 class InvalidRecord(WireError):
-    """A batch that is whole but whose content contradicts itself (INVALID_RECORD)."""
+    """The batch is complete, but its contents are inconsistent (INVALID_RECORD)."""
 
 
 class Codec(IntEnum):
-    """Compression of a batch's records: the low three bits of its attributes."""
+    """The compression type of a batch, which is the low three bits of its attributes."""
 
     NONE = 0
     GZIP = 1
@@ -65,7 +65,7 @@ class Codec(IntEnum):
 
 
 class BatchHeader(NamedTuple):
-    """The header's fields as they stand on the wire, and what follows from them."""
+    """The fields of a batch header in wire order, and values derived from them."""
 
     base_offset: int
     batch_length: int
@@ -79,11 +79,11 @@ class BatchHeader(NamedTuple):
     producer_id: int  # -1: none
     producer_epoch: int
     base_sequence: int
-    count: int  # type: ignore[assignment]  # shadows tuple.count, which nobody needs here
+    count: int  # type: ignore[assignment]  # shadows tuple.count, which is not needed here
 
     @property
     def size(self) -> int:
-        """Bytes of the whole batch."""
+        """The size of the whole batch in bytes."""
         return self.batch_length + LOG_OVERHEAD
 
     @property
@@ -96,14 +96,14 @@ class BatchHeader(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        """Sequence of the last record, -1 without a producer id; sequences wrap at 2**31."""
+        """The sequence number of the last record, or -1 if the batch has no producer ID."""
         if self.base_sequence < 0:
             return NO_SEQUENCE
         return advance_sequence(self.base_sequence, self.last_offset_delta)
 
     @property
     def codec(self) -> Codec:
-        """Raises: InvalidRecord for a number that no codec has."""
+        """The compression type. Raises InvalidRecord if it is unknown."""
         number = self.attributes & CODEC_MASK
         if number > Codec.ZSTD:
             raise InvalidRecord(f"unknown compression codec {number} in a batch's attributes")
@@ -123,20 +123,18 @@ class BatchHeader(NamedTuple):
 
 
 def advance_sequence(sequence: int, by: int) -> int:
-    """The sequence `by` records later: after 2**31 - 1 comes 0."""
+    """Return the sequence number `by` records later. Sequence numbers wrap from 2**31 - 1 to 0."""
     return (sequence + by) & 0x7FFF_FFFF
 
 
 def crc32c(data: Buffer, value: int = 0) -> int:
-    """CRC-32C of `data`, continued from `value`. The library is imported with the first call and then stands here itself."""
-    implementation = globals()["crc32c"] = _crc32c_of_library()
+    """Return the CRC-32C of `data`, continuing from `value`. The first call replaces this function with the library's."""
+    implementation = globals()["crc32c"] = _import_crc32c()
     return int(implementation(data, value))
 
 
-def _crc32c_of_library() -> Callable[[Buffer, int], int]:
-    """From the compiled module alone: the package around it first imports what its own command and its version need, for
-    twenty times as long.
-    """
+def _import_crc32c() -> Callable[[Buffer, int], int]:
+    """Import only the library's C module. Its package also imports CLI and version code, which takes 20 times as long."""
     from importlib.machinery import PathFinder
     from importlib.util import module_from_spec
 
@@ -152,24 +150,25 @@ def _crc32c_of_library() -> Callable[[Buffer, int], int]:
     return module.crc32c  # type: ignore[no-any-return]
 
 
-_new_tuple = tuple.__new__  # a NamedTuple's own _make takes twice the time
+_new_tuple = tuple.__new__  # twice as fast as NamedTuple._make
 
 
 def read_header(buf: Buffer, pos: int = 0) -> BatchHeader:
-    """The header at `pos`; at least HEADER_SIZE bytes must stand there. Checks nothing."""
+    """Read the header at `pos` without validating it. The buffer must have HEADER_SIZE bytes there."""
     return _new_tuple(BatchHeader, HEADER.unpack_from(buf, pos))
 
 
 def peek_size(buf: Buffer, pos: int, end: int) -> int | None:
-    """Bytes of the batch (or old message) at `pos`, None if `buf[pos:end]` holds too little to say.
+    """Return the size of the batch or legacy message at `pos`, or None if `buf[pos:end]` is too short to tell.
 
-    Raises: CorruptBatch if what stands there cannot be a batch: a length below any format's, a magic above v2.
+    Raises:
+        CorruptBatch: The length is too small for any format, or the magic byte is above 2.
     """
     if end - pos < LOG_OVERHEAD:
         return None
     length = int.from_bytes(buf[pos + 8 : pos + LOG_OVERHEAD], "big", signed=True)
     if length < LEGACY_OVERHEAD_MIN:
-        raise CorruptBatch(f"a record batch announces {length} bytes, less than any format has")
+        raise CorruptBatch(f"a record batch declares {length} bytes, which is too few for any message format")
     if end - pos <= MAGIC_OFFSET:
         return None
     if buf[pos + MAGIC_OFFSET] > MAGIC_V2:
@@ -178,9 +177,11 @@ def peek_size(buf: Buffer, pos: int, end: int) -> int | None:
 
 
 def iterate_batches(buf: Buffer, pos: int = 0) -> Iterator[tuple[int, BatchHeader]]:
-    """(position, header) of each whole batch from `pos` on; an incomplete last one is left out, as Kafka does.
+    """Yield the position and header of each complete batch from `pos` on. As in Kafka, a partial last batch is ignored.
 
-    Raises: CorruptBatch where the bytes cannot be a batch; InvalidRecord at a v0 or v1 message set.
+    Raises:
+        CorruptBatch: The bytes cannot be a batch.
+        InvalidRecord: They are a v0 or v1 message set.
     """
     limit = len(buf)
     while True:
@@ -193,28 +194,28 @@ def iterate_batches(buf: Buffer, pos: int = 0) -> Iterator[tuple[int, BatchHeade
 
 
 def require_v2(buf: Buffer, pos: int, size: int) -> None:
-    """Raises: InvalidRecord for message format v0 or v1; CorruptBatch for a v2 batch shorter than its header."""
+    """Raise InvalidRecord for message format v0 or v1, and CorruptBatch for a v2 batch that is shorter than a header."""
     magic = buf[pos + MAGIC_OFFSET]
     if magic != MAGIC_V2:
-        raise InvalidRecord(f"message format v{magic} where a record batch of format v2 has to stand")
+        raise InvalidRecord(f"expected a record batch of format v2, but found message format v{magic}")
     if size < HEADER_SIZE:
         raise CorruptBatch(f"a record batch of {size} bytes is shorter than its header of {HEADER_SIZE}")
 
 
 def compute_crc(buf: Buffer, pos: int, size: int) -> int:
-    """The checksum that the batch at `buf[pos:pos + size]` should carry."""
+    """Compute the CRC of the batch in `buf[pos:pos + size]`."""
     return crc32c(memoryview(buf)[pos + ATTRIBUTES_OFFSET : pos + size])
 
 
 def verify_crc(buf: Buffer, header: BatchHeader, pos: int = 0) -> None:
-    """Raises: CorruptBatch if the batch at `pos` does not have the checksum that its header states."""
+    """Raise CorruptBatch if the batch at `pos` does not match the CRC in its header."""
     computed = compute_crc(buf, pos, header.batch_length + LOG_OVERHEAD)
     if computed != header.crc:
         raise CorruptBatch(f"record batch is corrupt: stored crc {header.crc}, computed {computed}")
 
 
 def pack_header(header: BatchHeader, body: list[Buffer]) -> bytes:
-    """`header` as bytes, with the checksum that it has over `body` (the records, in pieces) in place of `header.crc`."""
+    """Encode `header`, with its CRC computed over `body`, which is the records in one or more pieces."""
     raw = bytearray(HEADER.pack(*header))
     crc = crc32c(memoryview(raw)[ATTRIBUTES_OFFSET:])
     for piece in body:

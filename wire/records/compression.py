@@ -1,15 +1,15 @@
-"""The codecs of record batches, and decompression that never makes more bytes than it was allowed.
+"""The compression codecs of record batches, with a hard limit on the decompressed size.
 
-A batch of 1 MiB may hold 32 GiB of zeros, and a frame may state any size or none, so no size that stands in the data is
-believed: every codec is driven with an output limit, and goes on only while there is input. Kafka's own choices on the
-wire: gzip with header, snappy in the framing of xerial's snappy-java (plain blocks are also read, since librdkafka's
-peers send them), LZ4 frames with independent blocks (Java reads no others), zstd frames. Concatenated gzip members, LZ4 and
-zstd frames are read through.
+A batch of 1 MiB can hold 32 GiB of zeros, and a frame can declare any size or none. So no size in the data is trusted: every
+codec runs with an output limit, and only while there is input left.
 
-Other threads go on meanwhile: the libraries let go of the interpreter's lock while they unpack, but not while they put
-together what one call made. So a call makes about 1 MB; the whole is joined without the lock.
+The formats are Kafka's: gzip with its header; snappy in the framing of xerial's snappy-java, although raw blocks are read
+too because librdkafka sends them; LZ4 frames with independent blocks, the only kind that Java reads; and zstd frames.
+Concatenated gzip members, LZ4 frames and zstd frames are all read.
 
-Each library is imported with the first batch that needs it.
+The libraries release the GIL while they decompress, but not while they assemble the output of one call. So each call
+produces about 1 MB at most, and the pieces are joined without the GIL. Each library is imported when a batch first
+needs it.
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ from typing import Any, Protocol
 
 from wire.records.batch import Buffer, Codec, CorruptBatch, InvalidRecord
 
-DEFAULT_LIMIT = 64 * 1024 * 1024  # bytes of one batch's records when unpacked
+DEFAULT_LIMIT = 64 * 1024 * 1024  # the decompressed size of one batch's records
 
 XERIAL_MAGIC = b"\x82SNAPPY\x00"
 XERIAL_HEADER = XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"  # version 1, compatible with 1
 XERIAL_BLOCK = 32 * 1024  # snappy-java's block size: bytes before compression
 SNAPPY_MAX_RATIO = 22  # the densest element copies 64 bytes for 3
-# Kafka means the fast compressor by it; each other level is one of the slow compressor.
+# In Kafka, the default level selects the fast compressor, and every other level selects the high-compression one.
 LZ4_DEFAULT_LEVEL = 9
 LZ4_FAST = 0
-MOST_FRAMES = 1000  # of one batch; producers write one, and a megabyte could hold 100,000 empty ones
-# A library is given parts of a frame, since it copies what stands behind it, and may make so many times as much of them:
-# lz4 makes room for all that may come. The parts grow up to the largest.
-FIRST_STEP = 8 * 1024
-LARGEST_STEP = 1024 * 1024
-UNPACKED = 8
-ZSTD_WINDOW_LOG_MAX = 27  # 128 MiB, which level 22 asks for; it is address space until data fills it
+MAX_FRAMES = 1000  # per batch; producers write one, and a megabyte could hold 100,000 empty ones
+# The input is passed in growing chunks, because the libraries copy whatever follows the end of a frame. The output of a call
+# is limited to OUTPUT_FACTOR times the chunk size, because lz4 allocates the whole limit.
+FIRST_CHUNK_BYTES = 8 * 1024
+MAX_CHUNK_BYTES = 1024 * 1024
+OUTPUT_FACTOR = 8
+ZSTD_WINDOW_LOG_MAX = 27  # 128 MiB, which level 22 needs; it is only address space until data fills it
 
 
 class TooLarge(InvalidRecord):
-    """Unpacking went past the limit."""
+    """The decompressed records exceed the limit."""
 
     def __init__(self, limit: int) -> None:
-        super().__init__(f"records unpack to more than {limit} bytes")
+        super().__init__(f"the records decompress to more than {limit} bytes")
 
 
 class _Decompressor(Protocol):
@@ -59,16 +59,18 @@ class _Decompressor(Protocol):
 
 
 def compress(codec: Codec, data: Buffer, level: int | None = None) -> bytes:
-    """`data` in the form that `codec` has inside a batch. level: the codec's own scale, None for Kafka's default."""
+    """Compress `data` as Kafka does. `level` is on the codec's own scale, and None means Kafka's default."""
     if codec == Codec.NONE:
         return bytes(data)
     return _COMPRESS[codec](data, level)
 
 
 def decompress(codec: Codec, data: Buffer, limit: int = DEFAULT_LIMIT) -> Buffer:
-    """The records of a batch, unpacked; at most `limit` bytes.
+    """Decompress the records of a batch.
 
-    Raises: TooLarge if there are more; CorruptBatch if the data is not what the codec makes.
+    Raises:
+        TooLarge: The result would exceed `limit` bytes.
+        CorruptBatch: The data is not valid for the codec.
     """
     if codec == Codec.NONE:
         return data
@@ -79,33 +81,33 @@ def decompress(codec: Codec, data: Buffer, limit: int = DEFAULT_LIMIT) -> Buffer
 
 
 def _gzip_compress(data: Buffer, level: int | None) -> bytes:
-    packer = zlib.compressobj(-1 if level is None else level, zlib.DEFLATED, 31)
-    return packer.compress(data) + packer.flush()
+    compressor = zlib.compressobj(-1 if level is None else level, zlib.DEFLATED, 31)
+    return compressor.compress(data) + compressor.flush()
 
 
 class _GzipDecompressor:
-    """zlib's, with the interface of the others."""
+    """Adapt zlib's decompressor to the interface of the other libraries."""
 
     def __init__(self) -> None:
-        self._unpacker = zlib.decompressobj(31)
+        self._decompressor = zlib.decompressobj(31)
         self.needs_input = True
 
     @property
     def eof(self) -> bool:
-        return self._unpacker.eof
+        return self._decompressor.eof
 
     @property
     def unused_data(self) -> bytes:
-        return self._unpacker.unused_data
+        return self._decompressor.unused_data
 
     def decompress(self, data: Buffer, max_length: int) -> bytes:
-        piece = self._unpacker.decompress(data or self._unpacker.unconsumed_tail, max_length)
+        piece = self._decompressor.decompress(data or self._decompressor.unconsumed_tail, max_length)
         self.needs_input = len(piece) < max_length
         return piece
 
 
 def _gzip_decompress(data: Buffer, limit: int) -> bytes:
-    return _run_frames(_GzipDecompressor, data, limit, "gzip", (zlib.error,))
+    return _decompress_frames(_GzipDecompressor, data, limit, "gzip", (zlib.error,))
 
 
 # snappy
@@ -127,44 +129,44 @@ def _snappy_decompress(data: Buffer, limit: int) -> bytes:
     if bytes(view[: len(XERIAL_MAGIC)]) != XERIAL_MAGIC:
         return _snappy_block(view, limit, limit)
     out: list[bytes] = []
-    room = limit
+    remaining = limit
     pos = len(XERIAL_HEADER)
     if len(view) < pos:
-        raise CorruptBatch("snappy: the framing's header is cut off")
+        raise CorruptBatch("snappy: the stream header is truncated")
     while pos < len(view):
         size = int.from_bytes(view[pos : pos + 4], "big")
         pos += 4
         if size > len(view) - pos:
-            raise CorruptBatch("snappy: a block is cut off")
-        block = _snappy_block(view[pos : pos + size], room, limit)
+            raise CorruptBatch("snappy: a block is truncated")
+        block = _snappy_block(view[pos : pos + size], remaining, limit)
         out.append(block)
-        room -= len(block)
+        remaining -= len(block)
         pos += size
     return b"".join(out)
 
 
-def _snappy_block(block: memoryview, room: int, limit: int) -> bytes:
-    """One raw block. Its first varint states the size; it is checked against the room and against what snappy can reach."""
+def _snappy_block(block: memoryview, remaining: int, limit: int) -> bytes:
+    """Decompress a raw block, after checking its declared size against the limit and snappy's maximum ratio."""
     import cramjam
 
-    stated = _snappy_stated_size(block)
-    if stated > room:
+    declared = _snappy_declared_size(block)
+    if declared > remaining:
         raise TooLarge(limit)
-    if stated > len(block) * SNAPPY_MAX_RATIO:
-        raise CorruptBatch(f"snappy: {len(block)} bytes cannot hold {stated}")
+    if declared > len(block) * SNAPPY_MAX_RATIO:
+        raise CorruptBatch(f"snappy: {len(block)} bytes cannot hold {declared}")
     try:
         return bytes(cramjam.snappy.decompress_raw(block))
     except cramjam.DecompressionError as error:
         raise CorruptBatch(f"snappy: {error}") from None
 
 
-def _snappy_stated_size(block: memoryview) -> int:
+def _snappy_declared_size(block: memoryview) -> int:
     size = 0
     for index, byte in enumerate(block[:5]):
         size |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
             return size
-    raise CorruptBatch("snappy: a block without a size")
+    raise CorruptBatch("snappy: a block has no valid size")
 
 
 # lz4
@@ -173,20 +175,20 @@ def _snappy_stated_size(block: memoryview) -> int:
 def _lz4_compress(data: Buffer, level: int | None) -> bytes:
     import lz4.frame
 
-    packed: bytes = lz4.frame.compress(
+    compressed: bytes = lz4.frame.compress(
         data,
         compression_level=LZ4_FAST if level is None or level == LZ4_DEFAULT_LEVEL else level,
         block_size=lz4.frame.BLOCKSIZE_MAX64KB,
-        block_linked=False,  # Java's reader refuses dependent blocks
+        block_linked=False,  # Java's reader rejects dependent blocks
         store_size=False,
     )
-    return packed
+    return compressed
 
 
 def _lz4_decompress(data: Buffer, limit: int) -> bytes:
     import lz4.frame
 
-    return _run_frames(lz4.frame.LZ4FrameDecompressor, data, limit, "lz4", (RuntimeError, EOFError))
+    return _decompress_frames(lz4.frame.LZ4FrameDecompressor, data, limit, "lz4", (RuntimeError, EOFError))
 
 
 # zstd
@@ -201,54 +203,54 @@ def _zstd_module() -> Any:
 
 
 def _zstd_compress(data: Buffer, level: int | None) -> bytes:
-    packed: bytes = _zstd_module().compress(data, 3 if level is None else level)
-    return packed
+    compressed: bytes = _zstd_module().compress(data, 3 if level is None else level)
+    return compressed
 
 
 def _zstd_decompress(data: Buffer, limit: int) -> bytes:
     zstd = _zstd_module()
     options = {zstd.DecompressionParameter.window_log_max: ZSTD_WINDOW_LOG_MAX}
-    return _run_frames(lambda: zstd.ZstdDecompressor(options=options), data, limit, "zstd", (zstd.ZstdError,))
+    return _decompress_frames(
+        lambda: zstd.ZstdDecompressor(options=options), data, limit, "zstd", (zstd.ZstdError,)
+    )
 
 
 # shared
 
 
-def _run_frames(
-    fresh: Callable[[], _Decompressor],
+def _decompress_frames(
+    new_decompressor: Callable[[], _Decompressor],
     data: Buffer,
     limit: int,
     name: str,
     errors: tuple[type[Exception], ...],
 ) -> bytes:
-    """Frame after frame until the input ends. The room left goes to the library as `max_length`, which holds whatever a
-    frame states.
-    """
+    """Decompress all frames in `data`. The library enforces `max_length`, whatever size a frame declares."""
     out: list[bytes] = []
-    room, frames = limit, 0
+    remaining, frames = limit, 0
     view, at = memoryview(data), 0
     while at < len(view):
         frames += 1
-        if frames > MOST_FRAMES:
-            raise CorruptBatch(f"{name}: more than {MOST_FRAMES} frames")
-        unpacker, step = fresh(), FIRST_STEP
-        while not unpacker.eof:
-            some = view[at : at + step] if unpacker.needs_input else view[:0]
-            if unpacker.needs_input and not some:
-                raise CorruptBatch(f"{name}: the data ends early")
-            at += len(some)
-            most = min(UNPACKED * step, LARGEST_STEP, room + 1)
+        if frames > MAX_FRAMES:
+            raise CorruptBatch(f"{name}: more than {MAX_FRAMES} frames")
+        decompressor, chunk_bytes = new_decompressor(), FIRST_CHUNK_BYTES
+        while not decompressor.eof:
+            chunk = view[at : at + chunk_bytes] if decompressor.needs_input else view[:0]
+            if decompressor.needs_input and not chunk:
+                raise CorruptBatch(f"{name}: the data is truncated")
+            at += len(chunk)
+            max_length = min(OUTPUT_FACTOR * chunk_bytes, MAX_CHUNK_BYTES, remaining + 1)
             try:
-                piece = unpacker.decompress(some, max_length=most)
+                piece = decompressor.decompress(chunk, max_length=max_length)
             except errors as error:
                 raise CorruptBatch(f"{name}: {error}") from None
-            room -= len(piece)
-            if room < 0:
+            remaining -= len(piece)
+            if remaining < 0:
                 raise TooLarge(limit)
             if piece:
                 out.append(piece)
-            step = min(4 * step, LARGEST_STEP)
-        at -= len(unpacker.unused_data or b"")
+            chunk_bytes = min(4 * chunk_bytes, MAX_CHUNK_BYTES)
+        at -= len(decompressor.unused_data or b"")
     if not frames:
         raise CorruptBatch(f"{name}: no data")
     return out[0] if len(out) == 1 else b"".join(out)

@@ -1,13 +1,14 @@
-"""Between message sets (v0, v1: legacy.py) and record batches (v2): up for what old producers send, down for old consumers.
+"""Convert between message sets (v0 and v1, legacy.py) and record batches (v2), for old producers and consumers.
 
-Up: a whole set, compressed or not, becomes one batch with the same codec and consecutive offsets. Messages of v0 have no
-timestamp. LogAppendTime of any message stays, as a mark on the batch.
+Up-conversion turns a whole message set, compressed or not, into one batch with the same codec and consecutive offsets.
+Messages of v0 have no timestamp. If any message has the timestamp type LogAppendTime, the batch has it too.
 
-Down: a batch becomes a set with the same offsets (gaps stay); headers, producer and control batches have no place there and
-are dropped. A batch that is not compressed becomes single messages, and those before the offset asked for are left out, on
-which some clients rely; a compressed one becomes one wrapper.
+Down-conversion turns a batch into a message set with the same offsets, including any gaps. Headers, producer fields and
+control batches cannot be represented and are dropped. A compressed batch becomes one wrapper message. An uncompressed batch
+becomes single messages, without those before the requested offset, because some clients rely on that.
 
-Both go record by record and keep none, so memory is bounded by the bytes in and out. (Kafka: LogValidator, RecordsUtil)
+Both process one record at a time, so memory is bounded by the input and output bytes. Kafka's counterparts are LogValidator
+and RecordsUtil.
 """
 
 from __future__ import annotations
@@ -44,33 +45,33 @@ from wire.records.legacy import (
 from wire.records.parsing import decode_records
 from wire.records.record import Record, unpack_records, write_record
 
-MAX_DELTA = (1 << 63) - 1  # what a record's timestamp delta can hold
-FAST_GZIP = 1  # a level three times faster than the default: a wrapper is made anew for each fetch
-NOT_ALONE = "a message set with a compressed message may hold no other"
+MAX_DELTA = (1 << 63) - 1  # the largest timestamp delta of a record
+FAST_GZIP = 1  # three times as fast as the default level; the wrapper is compressed again for each fetch
+WRAPPER_NOT_ALONE = "a compressed message must be the only message in its set"
 
 
-def batch_of_messages(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -> bytes:
-    """One v2 batch, base offset 0, of a message set (from `read_messages`): single messages, or one wrapper.
+def messages_to_batch(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -> bytes:
+    """Up-convert the result of `read_messages`, which is single messages or one wrapper, to a batch with base offset 0.
 
-    limit: bytes that the records may take before they are compressed. Raises: InvalidRecord (TooLarge, UnsupportedCodec),
-    CorruptBatch.
+    `limit` bounds the size of the records before compression. Raises CorruptBatch or InvalidRecord, including its subclasses
+    TooLarge and UnsupportedCodec.
     """
     first = next(messages, None)
     if first is None:
-        raise InvalidRecord("a message set without a whole message")
+        raise InvalidRecord("the message set has no complete message")
     codec = first.codec
     if codec == Codec.NONE:
-        messages = _of_one_format(first, messages)
+        messages = _check_uniform(first, messages)
     elif next(messages, None) is None:
         messages = open_wrapper(first, limit)
     else:
-        raise InvalidRecord(NOT_ALONE)
+        raise InvalidRecord(WRAPPER_NOT_ALONE)
     body = bytearray()
     attributes = first.attributes
     count = base_timestamp = 0
     max_timestamp = NO_TIMESTAMP
     for message in messages:
-        _, _, of_message, timestamp, key, value = message
+        _, _, message_attributes, timestamp, key, value = message
         if not count:
             base_timestamp = timestamp
         if timestamp > max_timestamp:
@@ -80,29 +81,29 @@ def batch_of_messages(messages: Iterator[Message], limit: int = DEFAULT_LIMIT) -
             raise InvalidRecord(
                 f"a timestamp of {timestamp} in a message set that begins with {base_timestamp}"
             )
-        attributes |= of_message
+        attributes |= message_attributes
         write_record(body, count, delta, key, value)
         if len(body) > limit:
             raise TooLarge(limit)
         count += 1
     append_time = attributes & TIMESTAMP_TYPE_BIT if first.magic else 0
-    return _pack(compress(codec, body), codec | append_time, count, base_timestamp, max_timestamp)
+    return _encode_batch(compress(codec, body), codec | append_time, count, base_timestamp, max_timestamp)
 
 
-def _of_one_format(first: Message, messages: Iterator[Message]) -> Iterator[Message]:
+def _check_uniform(first: Message, messages: Iterator[Message]) -> Iterator[Message]:
     yield first
     for message in messages:
         if message.magic != first.magic:
             raise InvalidRecord(f"messages of formats v{first.magic} and v{message.magic} in one set")
         if message.attributes & CODEC_MASK:
-            raise InvalidRecord(NOT_ALONE)
+            raise InvalidRecord(WRAPPER_NOT_ALONE)
         yield message
 
 
-def _pack(packed: bytes, attributes: int, count: int, base_timestamp: int, max_timestamp: int) -> bytes:
+def _encode_batch(body: bytes, attributes: int, count: int, base_timestamp: int, max_timestamp: int) -> bytes:
     header = BatchHeader(
         base_offset=0,
-        batch_length=HEADER_SIZE - LOG_OVERHEAD + len(packed),
+        batch_length=HEADER_SIZE - LOG_OVERHEAD + len(body),
         partition_leader_epoch=NO_LEADER_EPOCH,
         magic=MAGIC_V2,
         crc=0,
@@ -115,16 +116,25 @@ def _pack(packed: bytes, attributes: int, count: int, base_timestamp: int, max_t
         base_sequence=NO_SEQUENCE,
         count=count,
     )
-    return pack_header(header, [packed]) + packed
+    return pack_header(header, [body]) + body
 
 
 class _MessageWriter:
-    """Takes the records of one batch, and has them as messages in `out`.
+    """Encode the records of one batch as messages into `out`, tracking the last offset and the largest timestamp.
 
-    relative: offsets count from the first record's. last: offset of the last one. newest: the largest timestamp, ms.
+    If `relative` is true, the encoded offsets count from that of the first record.
     """
 
-    __slots__ = ("_attributes", "_base", "_from_offset", "_magic", "_relative", "last", "newest", "out")
+    __slots__ = (
+        "_attributes",
+        "_base",
+        "_from_offset",
+        "_magic",
+        "_relative",
+        "last_offset",
+        "max_timestamp",
+        "out",
+    )
 
     def __init__(self, magic: int, attributes: int, from_offset: int, relative: bool) -> None:
         self._magic = magic
@@ -132,8 +142,8 @@ class _MessageWriter:
         self._from_offset = from_offset
         self._relative = relative
         self._base = 0
-        self.last = -1
-        self.newest = NO_TIMESTAMP
+        self.last_offset = -1
+        self.max_timestamp = NO_TIMESTAMP
         self.out = bytearray()
 
     def append(self, record: Record, /) -> None:
@@ -142,36 +152,46 @@ class _MessageWriter:
             return
         if self._relative and not self.out:
             self._base = offset
-        self.last = offset
-        if timestamp > self.newest:
-            self.newest = timestamp
+        self.last_offset = offset
+        if timestamp > self.max_timestamp:
+            self.max_timestamp = timestamp
         write_message(self.out, self._magic, offset - self._base, timestamp, key, value, self._attributes)
 
 
-def messages_of_batch(
+def batch_to_messages(
     batch: Buffer, header: BatchHeader, pos: int, magic: int, from_offset: int = 0, limit: int = DEFAULT_LIMIT
 ) -> bytes:
-    """The v2 batch at `batch[pos:]` as a message set of format `magic` (0 or 1); b"" if it has nothing to show there.
+    """Down-convert the v2 batch at `batch[pos:]` to format `magic` (0 or 1). Return b"" if no message remains.
 
-    from_offset: records of an uncompressed batch before it are left out. limit: bytes that the messages may take before
-    they are compressed. Raises: UnsupportedCodec for zstd; TooLarge; InvalidRecord, CorruptBatch for a damaged batch.
+    Args:
+        from_offset: The records of an uncompressed batch before this offset are left out.
+        limit: The maximum size of the messages before compression.
+
+    Raises:
+        UnsupportedCodec: The batch uses zstd.
+        TooLarge: The limit is exceeded.
+        InvalidRecord, CorruptBatch: The batch is malformed.
     """
     if header.is_control:
         return b""
     codec = header.codec
     if codec == Codec.ZSTD:
-        raise UnsupportedCodec(f"zstd has no place in message format v{magic}")
+        raise UnsupportedCodec(f"message format v{magic} does not support zstd")
     data = unpack_records(batch, header, pos, limit)
     if len(data) + header.count * OVERHEADS[magic] > limit:
         raise TooLarge(limit)
     attributes = TIMESTAMP_TYPE_BIT if magic and header.is_log_append_time else 0
-    is_packed = codec != Codec.NONE
-    writer = _MessageWriter(magic, attributes, 0 if is_packed else from_offset, is_packed and magic == 1)
+    is_compressed = codec != Codec.NONE
+    writer = _MessageWriter(
+        magic, attributes, 0 if is_compressed else from_offset, is_compressed and magic == 1
+    )
     level = FAST_GZIP if codec == Codec.GZIP else None
     try:
         decode_records(data, header, writer.append)
-        if not is_packed or not writer.out:
+        if not is_compressed or not writer.out:
             return bytes(writer.out)
-        return build_wrapper(writer.out, codec, magic, writer.last, writer.newest, attributes, level)
+        return build_wrapper(
+            writer.out, codec, magic, writer.last_offset, writer.max_timestamp, attributes, level
+        )
     except StructError:
-        raise InvalidRecord("a record's offset or timestamp is beyond an int64") from None
+        raise InvalidRecord("a record's offset or timestamp does not fit into an int64") from None

@@ -1,10 +1,10 @@
-"""A record as a line of JSON, from which it can be made again byte for byte.
+"""Encode a record as one line of JSON, from which it can be restored byte for byte.
 
     {"topic": "orders", "partition": 0, "offset": 7, "timestamp": 1766217600000, "timestamp_type": "CreateTime",
      "key": "42", "value": {"base64": "/wo="}, "headers": [{"name": "source", "value": null}]}
 
-Bytes that are UTF-8 stand as text, all others as {"base64": "..."}; null is null, and no empty text. The lines are ASCII, so
-that no record can command the terminal that shows them.
+Valid UTF-8 is written as a string, and other bytes as {"base64": "..."}. Null is distinct from the empty string. The lines
+are ASCII, so that a record cannot send control sequences to the terminal that shows it.
 """
 
 from __future__ import annotations
@@ -17,27 +17,29 @@ from wire.records.record import Header, Record
 
 CREATED, APPENDED = "CreateTime", "LogAppendTime"
 FIELDS = frozenset(["topic", "partition", "offset", "timestamp", "timestamp_type", "key", "value", "headers"])
-BESIDE = frozenset(["decoded_key", "decoded_value", "key_not_decoded", "value_not_decoded"])
-"""What may stand beside the bytes, for people and programs that read the line."""
+IGNORED_FIELDS = frozenset(["decoded_key", "decoded_value", "key_not_decoded", "value_not_decoded"])
+"""Fields that a line may have for its readers, and that are ignored when the record is restored."""
 MOST = (1 << 63) - 1
 MOST_PARTITION = (1 << 31) - 1
 
 
 def line_of(topic: str, partition: int, record: Record, is_append_time: bool, beside: str = "") -> str:
-    """Put together by hand, since this runs for each record of an export: `json.dumps` takes four times as long.
+    """Return the record's JSON line. This runs for each record of an export, and `json.dumps` would take four times as long.
 
-    is_append_time: a broker has set its timestamp. beside: further fields as text, each with a comma before it.
+    Args:
+        is_append_time: The timestamp type is LogAppendTime.
+        beside: Further fields as JSON text, each preceded by a comma.
     """
     offset, timestamp, key, value, headers = record
     kind = APPENDED if is_append_time else CREATED
-    own = [
+    encoded_headers = [
         f'{{"name": {json_of(name.encode("utf-8", "surrogateescape"))}, "value": {json_of(content)}}}'
         for name, content in headers
     ]
     return (
         f'{{"topic": {quoted(topic)}, "partition": {partition}, "offset": {offset}, "timestamp": {timestamp}, '
         f'"timestamp_type": "{kind}", "key": {json_of(key)}, "value": {json_of(value)}, '
-        f'"headers": [{", ".join(own)}]{beside}}}\n'
+        f'"headers": [{", ".join(encoded_headers)}]{beside}}}\n'
     )
 
 
@@ -51,7 +53,7 @@ def json_of(data: bytes | None) -> str:
 
 
 def plain_of(data: bytes | None) -> str | dict[str, str] | None:
-    """The same as `json_of`, for `json.dumps`."""
+    """Return the value that `json.dumps` encodes like `json_of(data)`."""
     if data is None:
         return None
     try:
@@ -61,24 +63,26 @@ def plain_of(data: bytes | None) -> str | dict[str, str] | None:
 
 
 def record_of(document: Any, now_ms: int) -> tuple[int | None, Record, bool]:
-    """The partition, if the line names one, the record, and whether a broker has set its timestamp.
+    """Restore a record from a parsed JSON line. A missing timestamp becomes `now_ms`, and a missing offset -1.
 
-    now_ms: the timestamp, if the line has none; -1 is such an offset.
+    Returns:
+        The partition or None, the record, and whether its timestamp type is LogAppendTime.
 
-    Raises: ValueError, which says what is wrong.
+    Raises:
+        ValueError: The line is not a valid record. The message names the field.
     """
     if not isinstance(document, dict) or "value" not in document:
-        raise ValueError('this is no record; give for example {"key": "42", "value": "a book"}')
-    if not document.keys() <= FIELDS | BESIDE:
-        unknown = sorted(document.keys() - FIELDS - BESIDE)[0]
-        raise ValueError(f"a record has no {unknown!r}; it has {', '.join(sorted(FIELDS))}")
+        raise ValueError('this is not a record; expected an object such as {"key": "42", "value": "a book"}')
+    if not document.keys() <= FIELDS | IGNORED_FIELDS:
+        unknown = sorted(document.keys() - FIELDS - IGNORED_FIELDS)[0]
+        raise ValueError(f"unknown field {unknown!r}; the fields of a record are {', '.join(sorted(FIELDS))}")
     partition = document.get("partition")
     if partition is not None:
         partition = whole_number(partition, "partition", 0, MOST_PARTITION)
     timestamp = whole_number(document.get("timestamp", now_ms), "timestamp", -1, MOST)
     headers = document.get("headers") or []
     if not isinstance(headers, list):
-        raise ValueError("headers is no list")
+        raise ValueError("headers must be a list")
     record = Record(
         whole_number(document.get("offset", -1), "offset", -1, MOST),
         timestamp,
@@ -89,15 +93,13 @@ def record_of(document: Any, now_ms: int) -> tuple[int | None, Record, bool]:
     return partition, record, document.get("timestamp_type") == APPENDED
 
 
-def whole_number(value: Any, name: str, least: int, most: int) -> int:
-    """Raises: ValueError."""
-    if type(value) is not int or not least <= value <= most:
-        raise ValueError(f"{name} is no whole number from {least} to {most}")
+def whole_number(value: Any, name: str, lowest: int, highest: int) -> int:
+    if type(value) is not int or not lowest <= value <= highest:
+        raise ValueError(f"{name} must be an integer from {lowest} to {highest}")
     return value
 
 
 def bytes_of(value: Any, name: str) -> bytes | None:
-    """Raises: ValueError."""
     if value is None:
         return None
     if type(value) is str:
@@ -106,18 +108,19 @@ def bytes_of(value: Any, name: str) -> bytes | None:
         try:
             return a2b_base64(value["base64"], strict_mode=True)
         except ValueError as error:
-            raise ValueError(f"{name} is no base64: {error}") from None
+            raise ValueError(f"{name} is not valid base64: {error}") from None
     if type(value) in (int, float):
-        two = f'"{value}" for the text, or {{"base64": "..."}} for the bytes that a serializer makes of it'
+        two = (
+            f'"{value}" for the text, or {{"base64": "..."}} for the bytes that a serializer produces for it'
+        )
         raise ValueError(f"{name} is the number {value}; write {two}")
-    raise ValueError(f'{name} is neither a text nor null nor {{"base64": "..."}}; write JSON in it as a text')
+    raise ValueError(f'{name} must be a string, null or {{"base64": "..."}}; write nested JSON as a string')
 
 
 def header_of(value: Any) -> Header:
-    """Raises: ValueError."""
     if not isinstance(value, dict) or value.keys() != {"name", "value"}:
-        raise ValueError('a header is no {"name": ..., "value": ...}')
+        raise ValueError('a header must have the form {"name": ..., "value": ...}')
     name = bytes_of(value["name"], "the name of a header")
     if name is None:
-        raise ValueError("a header has no name")
+        raise ValueError("the name of a header must not be null")
     return name.decode("utf-8", "surrogateescape"), bytes_of(value["value"], "the value of a header")

@@ -1,17 +1,19 @@
-"""Message sets, formats v0 and v1: what Kafka 0.8 to 0.10 and their clients write and read instead of batches.
+"""Message sets of formats v0 and v1, which Kafka 0.8 to 0.10 and their clients use instead of record batches.
 
     offset int64 | size int32 | crc uint32 | magic int8 | attributes int8 | [v1: timestamp int64]
     | key_length int32, key | value_length int32, value
 
-A set is such messages one after the other, with no header of its own; `size` counts what follows it, the checksum (CRC-32 as
-in zlib) covers everything from `magic` on, and -1 as a length is null. v1 adds the timestamp and its type (KIP-32).
+A message set is a sequence of such messages without a header of its own. `size` counts the bytes after it, the CRC-32 (as in
+zlib) covers everything from `magic` on, and a length of -1 means null. v1 adds the timestamp and its type (KIP-32).
 
-A compressed set is one message, the wrapper, whose value is a whole set, compressed. In v0 the messages inside carry their
-absolute offsets; in v1 they count from the first (KIP-31) and the wrapper has the last one's offset. A wrapper's
-LogAppendTime holds for all that is inside. Wrappers do not nest.
+A compressed set is a single wrapper message whose value is a compressed message set. In v0 the inner messages have absolute
+offsets. In v1 their offsets are relative to the first one (KIP-31), and the wrapper has the absolute offset of the last
+one. A wrapper's LogAppendTime applies to all inner messages. Wrappers do not nest.
 
-LZ4 in v0 has a flaw that became its format: the checksum of the frame's header is computed over the frame's magic number
-too (KAFKA-3160). Readers of v0 check it so; we write it so, and believe any.
+In v0, an LZ4 bug became part of the format: the checksum of the frame header also covers the frame's magic number
+(KAFKA-3160). Readers of v0 require that checksum, so this module writes it, and accepts any checksum when reading.
+
+Kafka's counterparts are LegacyRecord and AbstractLegacyRecordBatch.
 """
 
 from __future__ import annotations
@@ -36,13 +38,13 @@ from wire.records.batch import (
 )
 from wire.records.compression import DEFAULT_LIMIT, compress, decompress
 
-HEADERS = (Struct(">qiIbbi"), Struct(">qiIbbqi"))  # by magic, each up to the length of the key
-OVERHEADS = (26, 34)  # bytes of a message with neither key nor value: its header and the length of its value
+HEADERS = (Struct(">qiIbbi"), Struct(">qiIbbqi"))  # indexed by magic; up to and including the key length
+OVERHEADS = (26, 34)  # indexed by magic; the size of a message without key and value
 SIZE = Struct(">i")
 
 _FROM_SIZE = Struct(">iIB")  # size, crc, magic
-_PREFIX = Struct(">qiI")  # what the checksum does not cover: offset, size, crc
-_HEADS = (Struct(">bbi"), Struct(">bbqi"))  # what it covers, up to the length of the key
+_PREFIX = Struct(">qiI")  # not covered by the CRC: offset, size, crc
+_HEADS = (Struct(">bbi"), Struct(">bbqi"))  # covered by the CRC, up to and including the key length
 _NULL = SIZE.pack(-1)
 _LZ4_MAGIC_SIZE = 4
 _LZ4_CONTENT_SIZE_BIT = 0x08
@@ -50,11 +52,11 @@ _LZ4_DICTIONARY_BIT = 0x01
 
 
 class UnsupportedCodec(InvalidRecord):
-    """A codec that message sets do not have: zstd came with v2 (KIP-110)."""
+    """Message sets do not support the codec. zstd requires format v2 (KIP-110)."""
 
 
 class Message(NamedTuple):
-    """One message, as it stands; the value of a wrapper is compressed. timestamp: ms, -1 in v0. None: null."""
+    """A legacy message. The value of a wrapper is still compressed. The timestamp is in ms, and -1 in v0."""
 
     offset: int
     magic: int
@@ -65,29 +67,31 @@ class Message(NamedTuple):
 
     @property
     def codec(self) -> Codec:
-        """Raises: UnsupportedCodec."""
+        """The compression type. Raises UnsupportedCodec."""
         number = self.attributes & CODEC_MASK
         if number >= Codec.ZSTD:
             raise UnsupportedCodec(f"compression codec {number} in message format v{self.magic}")
         return Codec(number)
 
 
-_new_message = tuple.__new__  # a NamedTuple's own call takes twice the time
+_new_message = tuple.__new__  # twice as fast as calling a NamedTuple class
 
 
 # reading
 
 
 def message_bounds(data: Buffer) -> Iterator[tuple[int, int]]:
-    """(begin, end) of each whole message of a set; an incomplete last one is left out, as Kafka does.
+    """Yield the start and end position of each complete message. As in Kafka, a partial last message is ignored.
 
-    Raises: CorruptBatch for a size that no message has and an unknown magic; InvalidRecord at a batch of format v2.
+    Raises:
+        CorruptBatch: A size is too small, or a magic byte is unknown.
+        InvalidRecord: The set contains a v2 batch.
     """
     pos, end = 0, len(data)
     while end - pos > MAGIC_OFFSET:
         size, _, magic = _FROM_SIZE.unpack_from(data, pos + 8)
         if size < LEGACY_OVERHEAD_MIN:
-            raise CorruptBatch(f"a message announces {size} bytes, less than any has")
+            raise CorruptBatch(f"a message declares {size} bytes, which is too few for any message format")
         if magic >= MAGIC_V2:
             if magic > MAGIC_V2:
                 raise CorruptBatch(f"invalid magic {magic} in a message set")
@@ -100,17 +104,19 @@ def message_bounds(data: Buffer) -> Iterator[tuple[int, int]]:
 
 
 def verify_crc(data: Buffer, begin: int, end: int) -> None:
-    """Raises: CorruptBatch if the message at `data[begin:end]` does not have the checksum that it states."""
-    stated = _FROM_SIZE.unpack_from(data, begin + 8)[1]
+    """Raise CorruptBatch if the message in `data[begin:end]` does not match its CRC."""
+    _, stored, _ = _FROM_SIZE.unpack_from(data, begin + 8)
     computed = crc32(memoryview(data)[begin + MAGIC_OFFSET : end])
-    if computed != stated:
-        raise CorruptBatch(f"a message is corrupt: it states crc {stated}, its bytes have {computed}")
+    if computed != stored:
+        raise CorruptBatch(f"message is corrupt: stored crc {stored}, computed {computed}")
 
 
 def read_messages(data: bytes, *, verify: bool = True, base_offset: int = 0) -> Iterator[Message]:
-    """Each whole message of a set; wrappers are not opened. verify: its checksum too. base_offset: added to each offset.
+    """Yield each complete message of a set, without decompressing wrappers. Raises CorruptBatch or InvalidRecord.
 
-    Raises: CorruptBatch, InvalidRecord as `message_bounds` and `verify_crc`; InvalidRecord for lengths that do not add up.
+    Args:
+        verify: Check each message's CRC.
+        base_offset: Added to each offset.
     """
     read_size = SIZE.unpack_from
     for pos, stop in message_bounds(data):
@@ -143,20 +149,21 @@ def read_messages(data: bytes, *, verify: bool = True, base_offset: int = 0) -> 
 
 
 def open_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator[Message]:
-    """The messages inside a wrapper, with absolute offsets, and with its time if that is LogAppendTime.
+    """Yield the inner messages of a wrapper, with absolute offsets, and with its timestamp if that is LogAppendTime.
 
-    limit: bytes that the value may unpack to. The offsets' base is known only after the last message, so the first step
-    walks once over all sizes. Raises: InvalidRecord (TooLarge, UnsupportedCodec), CorruptBatch.
+    In v1 the base offset follows from the last message, so all sizes are scanned before the first message is yielded.
+    `limit` bounds the decompressed size. Raises CorruptBatch or InvalidRecord, including its subclasses TooLarge and
+    UnsupportedCodec.
     """
     codec, magic = wrapper.codec, wrapper.magic
     if wrapper.value is None:
         raise InvalidRecord("a compressed message without a value")
-    packed: Buffer = wrapper.value
+    compressed: Buffer = wrapper.value
     if codec == Codec.LZ4 and magic == 0:
-        packed = repair_lz4(packed)
-    data = bytes(decompress(codec, packed, limit))
+        compressed = repair_lz4(compressed)
+    data = bytes(decompress(codec, compressed, limit))
     base_offset = 0
-    if magic and wrapper.offset:  # 0 from some producers, which leave the counting to the broker
+    if magic and wrapper.offset:  # some producers send 0 and let the broker assign offsets
         last_offset = _last_offset(data)
         base_offset = wrapper.offset - last_offset
         if base_offset < 0:
@@ -176,7 +183,7 @@ def open_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator[Messa
 
 
 def _last_offset(data: bytes) -> int:
-    """The offset that the last whole message states, 0 if there is no message."""
+    """Return the offset field of the last complete message, or 0 if there is none."""
     offset = 0
     for begin, _ in message_bounds(data):
         offset = int.from_bytes(data[begin : begin + 8], "big", signed=True)
@@ -195,7 +202,7 @@ def write_message(
     value: Buffer | None,
     attributes: int = 0,
 ) -> None:
-    """Appends one message. v0 has no timestamp, and none of its attributes but the codec."""
+    """Append one message to `out`. In v0, the timestamp and all attributes except the codec are dropped."""
     if key is None:
         length, key = -1, b""
     else:
@@ -222,46 +229,43 @@ def build_wrapper(
     attributes: int = 0,
     level: int | None = None,
 ) -> bytes:
-    """The compressed form of a message set. timestamp: of the newest message, or the append time. level: as `compress`."""
-    packed = compress(codec, messages, level)
+    """Compress a message set into a wrapper. `timestamp` is the messages' largest one, or the log append time."""
+    compressed = compress(codec, messages, level)
     if codec == Codec.LZ4 and magic == 0:
-        packed = break_lz4(packed)
+        compressed = break_lz4(compressed)
     out = bytearray()
-    write_message(out, magic, last_offset, timestamp, None, packed, attributes | codec)
+    write_message(out, magic, last_offset, timestamp, None, compressed, attributes | codec)
     return bytes(out)
 
 
-# the flaw of LZ4 in v0
+# the LZ4 checksum bug of v0
 
 
 def repair_lz4(frame: Buffer) -> bytes:
-    """The frame with the header checksum that LZ4 demands, whatever stood there.
-
-    Raises: CorruptBatch if there is no frame.
-    """
+    """Return the frame with the standard header checksum. Raises CorruptBatch if it has no valid header."""
     return _with_checksum(frame, _LZ4_MAGIC_SIZE)
 
 
 def break_lz4(frame: Buffer) -> bytes:
-    """The frame with the header checksum that readers of v0 expect."""
+    """Return the frame with the header checksum that readers of v0 expect."""
     return _with_checksum(frame, 0)
 
 
 def _with_checksum(frame: Buffer, start: int) -> bytes:
-    """start: where the bytes begin over which the checksum is computed."""
+    """Return the frame with a header checksum that covers the bytes from `start` on."""
     fixed = bytearray(frame)
     if len(fixed) <= _LZ4_MAGIC_SIZE:
-        raise CorruptBatch("lz4: the frame ends early")
+        raise CorruptBatch("lz4: the frame is truncated")
     flags = fixed[_LZ4_MAGIC_SIZE]
     at = _LZ4_MAGIC_SIZE + 2 + (8 if flags & _LZ4_CONTENT_SIZE_BIT else 0)
     if flags & _LZ4_DICTIONARY_BIT or len(fixed) <= at:
-        raise CorruptBatch("lz4: a frame with a dictionary, or one that ends early")
+        raise CorruptBatch("lz4: the frame uses a dictionary or is truncated")
     fixed[at] = xxh32(fixed[start:at]) >> 8 & 0xFF
     return bytes(fixed)
 
 
 def xxh32(data: Buffer) -> int:
-    """XXH32 with seed 0 of less than 16 bytes, which is all that a frame's header has."""
+    """Return the XXH32 hash with seed 0 of fewer than 16 bytes, which is enough for a frame header."""
     assert len(data) < 16
     mask = 0xFFFF_FFFF
     state = 374761393 + len(data)

@@ -1,7 +1,9 @@
-"""The records that end a transaction in a partition: one control batch of one record (KIP-98).
+"""Transaction markers: the control batches of one record that end a transaction in a partition (KIP-98).
 
-key    version int16 (0) | type int16: 0 abort, 1 commit
-value  version int16 (0) | epoch of the transaction coordinator int32
+    key    version int16 (0) | type int16: 0 abort, 1 commit
+    value  version int16 (0) | coordinator epoch int32
+
+Kafka's counterpart is EndTransactionMarker.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ class EndMarker(NamedTuple):
 
 
 def build_marker(marker: EndMarker, producer_id: int, producer_epoch: int, timestamp_ms: int) -> bytes:
-    """The control batch that ends the producer's transaction."""
+    """Build the control batch that ends the producer's transaction."""
     key = KEY.pack(0, COMMIT if marker.committed else ABORT)
     return build_batch(
         [Record(0, timestamp_ms, key, VALUE.pack(0, marker.coordinator_epoch))],
@@ -34,9 +36,10 @@ def build_marker(marker: EndMarker, producer_id: int, producer_epoch: int, times
 
 
 def read_marker(record: Record) -> EndMarker | None:
-    """None for control records of other types (KRaft's), and for what is too short to be one."""
+    """Decode a control record. Return None if it has another type, such as KRaft's, or is too short."""
     key, value = record.key or b"", record.value or b""
     if len(key) < KEY.size or len(value) < VALUE.size:
         return None
-    kind = KEY.unpack_from(key)[1]
-    return EndMarker(kind == COMMIT, VALUE.unpack_from(value)[1]) if kind in (ABORT, COMMIT) else None
+    _, kind = KEY.unpack_from(key)
+    _, coordinator_epoch = VALUE.unpack_from(value)
+    return EndMarker(kind == COMMIT, coordinator_epoch) if kind in (ABORT, COMMIT) else None

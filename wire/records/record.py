@@ -91,26 +91,28 @@ def build_batch(
     attributes: int = 0,
     log_append_time_ms: int | None = None,
 ) -> bytes:
-    """One v2 batch. Offsets are given anew: base_offset, base_offset + 1 ...; a record's own offset is not looked at.
+    """Encode a v2 batch with consecutive offsets from `base_offset`. The records' own offsets are ignored.
 
-    attributes: bits beside the codec (TRANSACTIONAL_BIT, CONTROL_BIT). log_append_time_ms: the batch is LogAppendTime.
+    Args:
+        attributes: The bits other than the codec, such as TRANSACTIONAL_BIT and CONTROL_BIT.
+        log_append_time_ms: If given, the batch has the timestamp type LogAppendTime and this time.
     """
     listed = list(records)
     if not listed:
-        raise ValueError("a batch holds at least one record")
+        raise ValueError("a batch needs at least one record")
     base_timestamp = listed[0].timestamp
     body = bytearray()
     for index, record in enumerate(listed):
         _, timestamp, key, value, headers = record
         write_record(body, index, timestamp - base_timestamp, key, value, headers)
-    packed = compress(codec, body, level)
+    compressed = compress(codec, body, level)
     max_timestamp = max(record.timestamp for record in listed)
     if log_append_time_ms is not None:
         attributes |= TIMESTAMP_TYPE_BIT
         max_timestamp = log_append_time_ms
     header = BatchHeader(
         base_offset=base_offset,
-        batch_length=HEADER_SIZE - LOG_OVERHEAD + len(packed),
+        batch_length=HEADER_SIZE - LOG_OVERHEAD + len(compressed),
         partition_leader_epoch=leader_epoch,
         magic=batches.MAGIC_V2,
         crc=0,
@@ -123,7 +125,7 @@ def build_batch(
         base_sequence=base_sequence,
         count=len(listed),
     )
-    return batches.pack_header(header, [packed]) + packed
+    return batches.pack_header(header, [compressed]) + compressed
 
 
 def write_record(
@@ -134,7 +136,7 @@ def write_record(
     value: bytes | None,
     headers: Sequence[Header] = (),
 ) -> None:
-    """Appends one record in the form that it has inside a batch."""
+    """Append one encoded record to `out`."""
     body = bytearray(b"\x00")  # attributes: none are defined
     write_varint(body, timestamp_delta)
     write_varint(body, offset_delta)
@@ -149,7 +151,7 @@ def write_record(
 
 
 def record_size(offset_delta: int, key_length: int, value_length: int) -> int:
-    """What `write_record` appends for one without headers that is as old as the batch. -1 as a length: null."""
+    """Return the encoded size of a record without headers and with timestamp delta 0. A length of -1 means null."""
     size = 3 + max(key_length, 0) + max(value_length, 0)  # attributes, timestamp_delta, no headers
     size += sum(map(_varint_size, (offset_delta, key_length, value_length)))
     return size + _varint_size(size)

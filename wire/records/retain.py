@@ -1,15 +1,15 @@
-"""Taking single records out of a v2 batch, as compaction does: the rest keeps its offsets and its bytes.
+"""Remove records from a v2 batch for log compaction. The retained records keep their offsets and their bytes.
 
-A record states its offset and time as distances from its batch's base offset and base timestamp. As long as these two stay,
-the bytes of a record that stays are right as they are and need not be written anew; where they stood between others
-remains a hole. What changes is the header: count, largest timestamp, length and checksum. Base offset, last offset and
-sequences stay, so that a reader sees how far the batch reached and a producer goes on where it was.
+A record stores its offset and timestamp as deltas from the batch's base offset and base timestamp. While these two stay the
+same, a retained record can be copied without encoding it again, and removed records leave gaps in the offsets. The header
+gets a new count, maximum timestamp, length and CRC. Its base offset, last offset and sequence numbers stay, so that a
+consumer sees where the batch ended and a producer can continue its sequence.
 
-One change moves the base timestamp: the delete horizon (KIP-534). A batch that keeps tombstones gets, once, the time from
-which they may go; it stands in place of the base timestamp, and all distances in time are counted anew from there.
+Only the delete horizon (KIP-534) changes the base timestamp. A batch that retains tombstones gets, once, the time from
+which they may be removed. That time replaces the base timestamp, and all timestamp deltas are computed again from it.
 
-Kafka's counterparts are MemoryRecords.filterTo and DefaultRecordBatch.writeEmptyHeader; Kafka writes every record anew and
-sets the base timestamp to the first one that stays.
+Kafka's counterparts are MemoryRecords.filterTo and DefaultRecordBatch.writeEmptyHeader. Kafka encodes every record again and
+sets the base timestamp to that of the first retained record.
 """
 
 from __future__ import annotations
@@ -30,33 +30,36 @@ from wire.records.compression import compress
 from wire.records.parsing import RawRecord
 from wire.records.record import write_varint
 
-NEVER = (1 << 63) - 1
+MAX_TIMESTAMP = (1 << 63) - 1
 
 
-def with_records(
+def retain_records(
     header: BatchHeader, data: bytes, kept: Sequence[RawRecord], delete_horizon_ms: int | None = None
 ) -> bytes:
-    """The batch with only the `kept` (one at least) of its records in `data`, in its own codec.
+    """Rebuild a batch with only some of its records, using the same codec.
 
-    delete_horizon_ms: from when on its tombstones may go; None leaves the batch with what it has.
+    Args:
+        data: The batch's decompressed records.
+        kept: The records to retain, at least one.
+        delete_horizon_ms: The time from which its tombstones may be removed. None keeps the current horizon, if any.
     """
-    newest = header.base_timestamp + max(record.timestamp_delta for record in kept)
+    max_timestamp = header.base_timestamp + max(record.timestamp_delta for record in kept)
     header = header._replace(count=len(kept))
     if not header.is_log_append_time:
-        header = header._replace(max_timestamp=newest)
+        header = header._replace(max_timestamp=max_timestamp)
     if delete_horizon_ms is None:
         body = b"".join([data[record.start : record.end] for record in kept])
     else:
-        base = min(delete_horizon_ms, NEVER)
-        body = _counted_from(data, kept, header.base_timestamp - base)
+        base = min(delete_horizon_ms, MAX_TIMESTAMP)
+        body = _shift_timestamps(data, kept, header.base_timestamp - base)
         header = header._replace(base_timestamp=base, attributes=header.attributes | DELETE_HORIZON_BIT)
-    packed = compress(header.codec, body)
-    header = header._replace(batch_length=HEADER_SIZE - LOG_OVERHEAD + len(packed))
-    return batches.pack_header(header, [packed]) + packed
+    compressed = compress(header.codec, body)
+    header = header._replace(batch_length=HEADER_SIZE - LOG_OVERHEAD + len(compressed))
+    return batches.pack_header(header, [compressed]) + compressed
 
 
-def _counted_from(data: bytes, kept: Sequence[RawRecord], shift: int) -> bytes:
-    """The records with `shift` ms added to their distances in time."""
+def _shift_timestamps(data: bytes, kept: Sequence[RawRecord], shift: int) -> bytes:
+    """Encode the records again with `shift` ms added to their timestamp deltas."""
     out = bytearray()
     for record in kept:
         body = bytearray(b"\x00")  # attributes: none are defined
@@ -67,8 +70,8 @@ def _counted_from(data: bytes, kept: Sequence[RawRecord], shift: int) -> bytes:
     return bytes(out)
 
 
-def without_records(header: BatchHeader) -> bytes:
-    """The batch with no record left: a header that keeps offsets, producer, sequences and the largest timestamp."""
+def empty_batch(header: BatchHeader) -> bytes:
+    """Return an empty batch that keeps the offsets, producer, sequence numbers and maximum timestamp of `header`."""
     attributes = header.attributes & ~(CODEC_MASK | DELETE_HORIZON_BIT) | Codec.NONE
     empty = header._replace(
         attributes=attributes, base_timestamp=NO_TIMESTAMP, count=0, batch_length=HEADER_SIZE - LOG_OVERHEAD

@@ -1,4 +1,4 @@
-"""What a consumer sees of the bytes that a Fetch brings: no control records, and none of aborted transactions."""
+"""Decode fetched bytes as a consumer does: without control records, and without the records of aborted transactions."""
 
 from __future__ import annotations
 
@@ -18,26 +18,27 @@ from wire.records.markers import read_marker
 from wire.records.record import Record, read_records
 
 
-class Together(NamedTuple):
-    """The records of one batch. is_append_time: a broker has set their timestamps (LogAppendTime)."""
+class VisibleBatch(NamedTuple):
+    """The records of one batch. `is_append_time` is true if their timestamp type is LogAppendTime."""
 
     is_append_time: bool
     records: Iterable[Record]
 
 
 def visible_records(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Iterator[Record]:
-    """Those of `visible_batches` one by one."""
+    """Yield the records of `visible_batches` one by one."""
     for batch in visible_batches(data, aborted):
         yield from batch.records
 
 
-def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Iterator[Together]:
-    """Whole batches, and messages in older formats; an incomplete last one is left out.
+def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Iterator[VisibleBatch]:
+    """Yield each complete batch or legacy message. A partial last one is ignored. Raises CorruptBatch or InvalidRecord.
 
-    aborted: (producer id, first offset) of transactions, as the Fetch tells them. Raises: CorruptBatch, InvalidRecord.
+    Args:
+        aborted: The producer ID and first offset of each aborted transaction, from the Fetch response.
     """
-    to_come = sorted(aborted, key=lambda each: each[1])
-    aborting: set[int] = set()  # producers whose records are to be left out, until their marker comes
+    upcoming = sorted((first_offset, producer_id) for producer_id, first_offset in aborted)
+    aborting: set[int] = set()  # producers whose records are skipped until their abort marker
     position, end = 0, len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:
@@ -46,29 +47,30 @@ def visible_batches(data: bytes, aborted: Iterable[tuple[int, int]] = ()) -> Ite
             continue
         require_v2(data, position, size)
         header = read_header(data, position)
-        while to_come and to_come[0][1] <= header.last_offset:
-            aborting.add(to_come.pop(0)[0])
+        while upcoming and upcoming[0] < (header.next_offset,):
+            _, producer_id = upcoming.pop(0)
+            aborting.add(producer_id)
         if header.is_control:
             marker = read_marker(read_records(data, header, position)[0])
             if marker is not None and not marker.committed:
                 aborting.discard(header.producer_id)
         elif not (header.is_transactional and header.producer_id in aborting):
-            yield Together(header.is_log_append_time, read_records(data, header, position))
+            yield VisibleBatch(header.is_log_append_time, read_records(data, header, position))
         position += size
 
 
-def older_batches(data: bytes) -> Iterator[Together]:
-    """One message of format v0 or v1, which may hold others."""
+def older_batches(data: bytes) -> Iterator[VisibleBatch]:
+    """Yield each message of format v0 or v1 as a batch. A wrapper's batch has its inner messages."""
     from wire.records.legacy import open_wrapper, read_messages
 
     for message in read_messages(data):
         inside = (message,) if message.codec == Codec.NONE else open_wrapper(message)
         records = [Record(each.offset, each.timestamp, each.key, each.value) for each in inside]
-        yield Together(message.attributes & TIMESTAMP_TYPE_BIT != 0, records)
+        yield VisibleBatch(message.attributes & TIMESTAMP_TYPE_BIT != 0, records)
 
 
-def offset_behind(data: bytes) -> int:
-    """The offset behind the last whole batch or message; -1 if there is none. Raises: CorruptBatch."""
+def next_fetch_offset(data: bytes) -> int:
+    """Return the offset after the last complete batch or message, or -1 if there is none. Raises CorruptBatch."""
     found, position, end = -1, 0, len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:

@@ -49,7 +49,9 @@ def own_form(document: Any) -> Any:
             found[own_name(name)] = value
     if "value" not in found:
         other = "`pykbroker produce` makes a record of each line, as it stands"
-        raise ValueError(f'this is no record; give for example {{"key": "42", "value": "a book"}}; {other}')
+        raise ValueError(
+            f'this is not a record; expected an object such as {{"key": "42", "value": "a book"}}; {other}'
+        )
     for name in NUMBERS:
         if type(found.get(name)) is float and found[name].is_integer():
             found[name] = int(found[name])
@@ -109,4 +111,4 @@ def header_parts(header: Mapping[str, Any]) -> tuple[Any, Any]:
     for name in ("name", "key"):
         if letters.keys() == {name, "value"}:
             return letters[name], letters["value"]
-    raise ValueError('a header is no {"name": ..., "value": ...}')
+    raise ValueError('a header must have the form {"name": ..., "value": ...}')

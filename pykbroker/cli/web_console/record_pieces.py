@@ -12,7 +12,7 @@ from pykbroker.client.record_reader import fetch
 from wire.errors import ErrorCode, FrameError, WireError
 from wire.messages.fetch import PartitionData
 from wire.records.record import Record
-from wire.records.visible import offset_behind, visible_records
+from wire.records.visible import next_fetch_offset, visible_records
 
 WAIT_MS = 500
 MOST_OF_ONE = 8 * 1024 * 1024  # bytes of a piece
@@ -104,7 +104,7 @@ def take(piece: ReadPiece, row: PartitionData) -> None:
     piece.size += len(data)
     try:
         piece.records += [record for record in visible_records(data) if record.offset < piece.end]
-        piece.position = max(piece.position, offset_behind(data))
+        piece.position = max(piece.position, next_fetch_offset(data))
     except WireError as error:
         piece.trouble = f"damaged: {error}"
     if piece.size > MOST_OF_ONE and piece.position < piece.end:

@@ -39,7 +39,7 @@ from wire.records.batch import TRANSACTIONAL_BIT, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record as Raw
 from wire.records.record import build_batch, read_records
-from wire.records.retain import without_records
+from wire.records.retain import empty_batch
 
 
 class Counting(TransactionMachine):
@@ -127,7 +127,7 @@ async def test_what_stands_behind_a_batch_that_compaction_has_emptied_is_found()
     partition = MemoryPartition()
     write(partition, [committed(("g", "t", 0), 1)])
     (batch,) = partition.log.batches
-    partition.log.batches = [without_records(read_header(batch))]
+    partition.log.batches = [empty_batch(read_header(batch))]
     partition.log.read = one_by_one(partition.log.read)
     write(partition, [committed(("g", "t", 0), 2)])
     machine = GroupMachine(GroupRules())

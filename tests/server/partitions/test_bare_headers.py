@@ -11,7 +11,7 @@ from pykbroker.server.net.connection import SEND_ABOVE
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
 from tests.server.data_path import NOW_MS, DataPath, batch, topic, values
 from wire.records.batch import HEADER_SIZE, iterate_batches, read_header
-from wire.records.retain import without_records
+from wire.records.retain import empty_batch
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def broker(tmp_path: Path) -> Any:
 def bare(offset: int, count: int = 1) -> bytes:
     """Headers of batches of one record, one after the other."""
     header = read_header(batch(b"gone", leader_epoch=0))
-    return b"".join(without_records(header._replace(base_offset=offset + more)) for more in range(count))
+    return b"".join(empty_batch(header._replace(base_offset=offset + more)) for more in range(count))
 
 
 def fill(broker: DataPath, *segments: bytes) -> Any:

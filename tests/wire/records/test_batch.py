@@ -83,7 +83,7 @@ def test_the_checksum_comes_from_the_whole_library_where_its_inner_module_is_not
     """As in a program that was packed into one file."""
     import_module("crc32c")
     monkeypatch.setattr(PathFinder, "find_spec", lambda *_: None)
-    assert batch._crc32c_of_library()(b"123456789", 0) == 0xE3069283
+    assert batch._import_crc32c()(b"123456789", 0) == 0xE3069283
 
 
 def test_every_flipped_bit_behind_the_crc_is_found() -> None:
@@ -116,7 +116,7 @@ def test_a_run_of_batches_is_walked() -> None:
 
 
 def test_what_cannot_be_a_batch_is_named() -> None:
-    with pytest.raises(CorruptBatch, match="announces"):
+    with pytest.raises(CorruptBatch, match="declares"):
         peek_size(bytes(61), 0, 61)
     with pytest.raises(CorruptBatch, match="magic 3"):
         peek_size(BATCH[:16] + b"\3" + BATCH[17:], 0, len(BATCH))

@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from wire.records.batch import Codec, CorruptBatch
-from wire.records.compression import MOST_FRAMES, XERIAL_HEADER, TooLarge, compress, decompress
+from wire.records.compression import MAX_FRAMES, XERIAL_HEADER, TooLarge, compress, decompress
 
 PACKED = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
 LEVELS = {Codec.GZIP: (1, 9), Codec.LZ4: (1, 12), Codec.ZSTD: (1, 19), Codec.SNAPPY: ()}
@@ -102,7 +102,7 @@ def test_frames_one_after_the_other_are_read_through(codec: Codec) -> None:
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.LZ4, Codec.ZSTD])
 def test_a_batch_has_no_hundred_thousand_frames(codec: Codec) -> None:
     """To read them took 10 s: each one was given all that came behind it."""
-    most = compress(codec, b"") * (MOST_FRAMES - 1) + compress(codec, TEXT)
+    most = compress(codec, b"") * (MAX_FRAMES - 1) + compress(codec, TEXT)
     assert decompress(codec, most) == TEXT
     with pytest.raises(CorruptBatch, match="frames"):
         decompress(codec, most + compress(codec, b""))

@@ -20,7 +20,7 @@ from wire.records.batch import (
     verify_crc,
 )
 from wire.records.compression import TooLarge
-from wire.records.convert import batch_of_messages, messages_of_batch
+from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import (
     Message,
     UnsupportedCodec,
@@ -51,11 +51,11 @@ RECORDS = [Record(0, 100 + i, b"k%d" % i, b"v" * 40) for i in range(4)]
 
 
 def up(data: bytes, limit: int = 1 << 20) -> bytes:
-    return batch_of_messages(read_messages(data), limit)
+    return messages_to_batch(read_messages(data), limit)
 
 
 def down(batch: bytes, magic: int, from_offset: int = 0, limit: int = 1 << 20) -> bytes:
-    return messages_of_batch(batch, read_header(batch), 0, magic, from_offset, limit)
+    return batch_to_messages(batch, read_header(batch), 0, magic, from_offset, limit)
 
 
 def opened(data: bytes) -> list[Message]:
@@ -147,14 +147,14 @@ WRAPPER = build_wrapper(message(), Codec.GZIP, 1, 0, 5)
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"", "without a whole message"),
-        (message()[:-1], "without a whole message"),
+        (b"", "no complete message"),
+        (message()[:-1], "no complete message"),
         (message(0) + message(1), "formats v0 and v1"),
-        (WRAPPER + message(), "no other"),
-        (message() + WRAPPER, "no other"),
-        (WRAPPER + WRAPPER, "no other"),
+        (WRAPPER + message(), "only message"),
+        (message() + WRAPPER, "only message"),
+        (WRAPPER + WRAPPER, "only message"),
         (message(attributes=Codec.ZSTD), "codec 4"),
-        (message() + message(attributes=Codec.ZSTD), "no other"),
+        (message() + message(attributes=Codec.ZSTD), "only message"),
         (message() + build_batch(RECORDS), "format v2"),
     ],
 )
@@ -257,4 +257,4 @@ def test_what_an_int64_cannot_hold_does_not_go_down(codec: Codec, beyond: dict[s
     batch = build_batch(RECORDS, codec=codec)
     header = read_header(batch)._replace(**beyond)
     with pytest.raises(InvalidRecord, match="int64"):
-        messages_of_batch(pack_header(header, [batch[61:]]) + batch[61:], header, 0, 1)
+        batch_to_messages(pack_header(header, [batch[61:]]) + batch[61:], header, 0, 1)

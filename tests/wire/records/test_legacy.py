@@ -162,7 +162,7 @@ def test_every_changed_byte_is_noticed(magic: int) -> None:
         damaged[at] ^= 0x41
         with pytest.raises((CorruptBatch, InvalidRecord)):
             list(read_messages(bytes(damaged)))
-    with pytest.raises(CorruptBatch, match="it states crc"):
+    with pytest.raises(CorruptBatch, match="stored crc"):
         verify_crc(data[:-1] + b"?", 0, len(data))
     (message,) = read_messages(data[:-1] + b"?", verify=False)
     assert message.value == b"v" * 49 + b"?"
@@ -171,7 +171,7 @@ def test_every_changed_byte_is_noticed(magic: int) -> None:
 @pytest.mark.parametrize("codec", PACKED)
 def test_damage_inside_a_wrapper_is_noticed(codec: Codec) -> None:
     inner = written(1, ENTRIES)
-    with pytest.raises(CorruptBatch, match="it states crc"):
+    with pytest.raises(CorruptBatch, match="stored crc"):
         opened(build_wrapper(inner[:-2] + b"!!", codec, 1, 9, 5))
     with pytest.raises(CorruptBatch):
         opened(written(1, [(0, 0, None, b"no " + codec.name.encode())], attributes=codec))

@@ -20,14 +20,14 @@ from wire.records.batch import (
 )
 from wire.records.parsing import RawRecord, RawRecords
 from wire.records.record import Record, build_batch, read_records, unpack_records
-from wire.records.retain import NEVER, with_records, without_records
+from wire.records.retain import MAX_TIMESTAMP, empty_batch, retain_records
 
 optional_bytes = st.none() | st.binary(max_size=200)
 headers = st.lists(st.tuples(st.text(max_size=20), optional_bytes), max_size=3).map(tuple)
 records = st.builds(
     Record, st.just(0), st.integers(min_value=-1, max_value=2**44), optional_bytes, optional_bytes, headers
 )
-horizons = st.none() | st.integers(0, 2**44) | st.just(NEVER) | st.just(NEVER + 5)
+horizons = st.none() | st.integers(0, 2**44) | st.just(MAX_TIMESTAMP) | st.just(MAX_TIMESTAMP + 5)
 
 
 def opened(batch: bytes) -> tuple[BatchHeader, bytes, list[RawRecord]]:
@@ -47,7 +47,7 @@ def test_what_stays_is_as_it_was(
         (record.offset, record.key, record.value is None) for record in whole
     ]
     which = data.draw(st.sets(st.integers(0, len(listed) - 1), min_size=1))
-    left = with_records(header, unpacked, [raw[index] for index in sorted(which)], horizon)
+    left = retain_records(header, unpacked, [raw[index] for index in sorted(which)], horizon)
     verify_crc(left, after := read_header(left))
     kept = [whole[index] for index in sorted(which)]
     assert read_records(left) == kept
@@ -64,7 +64,7 @@ def test_what_stays_is_as_it_was(
         assert (after.base_timestamp, after.attributes) == (header.base_timestamp, header.attributes)
     else:
         assert (after.base_timestamp, after.attributes & DELETE_HORIZON_BIT) == (
-            min(horizon, NEVER),
+            min(horizon, MAX_TIMESTAMP),
             DELETE_HORIZON_BIT,
         )
 
@@ -73,7 +73,7 @@ def test_another_reader_reads_it_too() -> None:
     """aiokafka; the distances in time from a horizon are negative."""
     batch = build_batch([Record(0, 1000 + n, b"k%d" % n, None) for n in range(4)], base_offset=10)
     header, data, raw = opened(batch)
-    theirs = DefaultRecordBatch(with_records(header, data, raw[1::2], 90_000))
+    theirs = DefaultRecordBatch(retain_records(header, data, raw[1::2], 90_000))
     assert theirs.validate_crc()
     assert theirs.next_offset == 14
     assert [(record.offset, record.timestamp, record.key) for record in theirs] == [
@@ -86,7 +86,7 @@ def test_an_append_time_stays_that_of_all_records() -> None:
     batch = build_batch([Record(0, 5, b"a", None), Record(0, 9, b"b", None)], log_append_time_ms=700)
     header, data, raw = opened(batch)
     for horizon in (None, 10_000):
-        left = with_records(header, data, raw[:1], horizon)
+        left = retain_records(header, data, raw[:1], horizon)
         assert [(record.offset, record.timestamp) for record in read_records(left)] == [(0, 700)]
         assert read_header(left).attributes & TIMESTAMP_TYPE_BIT
 
@@ -101,7 +101,7 @@ def test_a_batch_without_records_keeps_its_reach() -> None:
         base_sequence=3,
         leader_epoch=6,
     )
-    empty = without_records(read_header(batch))
+    empty = empty_batch(read_header(batch))
     header = read_header(empty)
     verify_crc(empty, header)
     assert len(empty) == header.size == HEADER_SIZE
@@ -110,7 +110,7 @@ def test_a_batch_without_records_keeps_its_reach() -> None:
     assert (header.producer_id, header.base_sequence, header.last_sequence) == (5, 3, 4)
     assert (header.codec, header.base_timestamp, header.max_timestamp) == (Codec.NONE, NO_TIMESTAMP, 9)
     assert header.partition_leader_epoch == 6
-    assert without_records(header) == empty
+    assert empty_batch(header) == empty
 
 
 def test_damage_is_told() -> None:
