@@ -17,6 +17,7 @@ TABLES = {"broker": BROKER, "topic": TOPIC, "group": GROUP}
 OURS = {
     "queued.max.request.bytes": "134217728",
     "socket.listen.backlog.size": "4096",
+    "socket.receive.buffer.bytes": "-1",
     "broker.id": "0",
     "node.id": "0",
     "listeners": "PLAINTEXT://127.0.0.1:9092",
@@ -39,6 +40,7 @@ NOT_IN_CONFIGDEF = {
 """Kafka has these only as dynamic settings (DynamicConfig.Broker)."""
 
 OF_ITS_OWN = {
+    "pykbroker.emulate",
     "pykbroker.validate.all.records",
     "pykbroker.transaction.version",
     "pykbroker.group.version",

@@ -59,8 +59,8 @@ socket.listen.backlog.size | int 4096 kafka=50 | >=1 | read-only | used
     Connections that may wait to be accepted.
 socket.send.buffer.bytes | int 102400 |  | read-only | used
     Size of a socket's send buffer; -1 leaves it to the system.
-socket.receive.buffer.bytes | int 102400 |  | read-only | used
-    Size of a socket's receive buffer; -1 leaves it to the system.
+socket.receive.buffer.bytes | int -1 kafka=102400 |  | read-only | used
+    Size of a socket's receive buffer. -1 lets the operating system tune it, so that a large batch needs fewer reads.
 socket.connection.setup.timeout.ms | long 10000 |  | read-only | ignored:later
     Wait for a connection to another broker.
 socket.connection.setup.timeout.max.ms | long 30000 |  | read-only | ignored:later
