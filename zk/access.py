@@ -33,9 +33,9 @@ class Identity(NamedTuple):
 
 Identities = Sequence[Identity]
 AUTHENTICATED = frozenset(("digest", "x509", "sasl"))  # what "auth" in a list stands for
-MAX_IDENTITY_BYTES = (
-    8192  # The limit in UTF-8 for an ID, which followers forward with every write of its client.
-)
+MAX_CREDENTIAL_LENGTH = 4096  # characters
+# Followers forward a client's identities with each write. Every digest ID fits: 4 bytes per character, and the hash.
+MAX_IDENTITY_BYTES = 4 * MAX_CREDENTIAL_LENGTH + 32
 MOST_ENTRIES = 100  # of a list that a client may store: each operation on the znode goes through them
 
 

@@ -28,11 +28,10 @@ import trio
 
 from wire.errors import FrameError, WireError
 from wire.framing import FrameReader
-from zk import proto, schemas
-from zk.access import MAX_IDENTITY_BYTES, Identity, digest_id
+from zk import fourletter, proto, schemas
+from zk.access import MAX_CREDENTIAL_LENGTH, Identity, digest_id
 from zk.errors import AuthFailed, MarshallingError, SessionExpired, SessionMoved, Unimplemented, ZkError
 from zk.expiry import monotonic_ms
-from zk.fourletter import WORDS
 from zk.operations import CloseSession, Operation
 from zk.proto import Op
 from zk.requests import TABLE, parsed
@@ -53,7 +52,6 @@ MAX_UNSENT_BYTES = 32 * 1024 * 1024  # events and answers for a client that does
 MAX_UNSENT_BYTES_OF_ALL = 64 * 1024 * 1024
 MAX_GREETING_BYTES = 4096  # of a ConnectRequest: whoever has no session yet buys no memory
 MAX_IDENTITIES = 100  # that one connection may prove to have,
-MAX_CREDENTIAL_LENGTH = 4096  # each by so many characters at most
 TURN_S = 0.001  # after so long a connection lets others have a turn, however many requests it has sent
 NO_PASSWORD = bytes(16)
 
@@ -161,9 +159,9 @@ class Connection:
             if len(data) < 4:
                 self._first = data
                 return
-            word = WORDS.get(data[:4])
-            if word is not None:
-                self.tell(word(self.server).encode())
+            response = fourletter.respond(self.server, data[:4])
+            if response is not None:
+                self.tell(response.encode())
                 self._over = True
                 return
             self._first = None
@@ -199,7 +197,13 @@ class Connection:
         if request.last_zxid_seen > self.database.tree.zxid:
             raise WireError("the client has seen more than we have: it must look for another server")
         if not request.session_id:
-            self.timeout_ms = negotiated_timeout_ms(request.timeout_ms, self.server.limits.tick_ms)
+            limits = self.server.limits
+            self.timeout_ms = negotiated_timeout_ms(
+                request.timeout_ms,
+                limits.tick_ms,
+                limits.min_session_timeout_ms,
+                limits.max_session_timeout_ms,
+            )
             self._begin_session()
         elif hmac.compare_digest(request.password or b"", self.server.password(request.session_id)):
             self._take_over(request.session_id)
@@ -315,9 +319,6 @@ class Connection:
         else:
             self._over = True
             raise AuthFailed(None, f"{request.scheme} is no way to authenticate here")
-        if len(identity.id.encode()) > MAX_IDENTITY_BYTES:
-            self._over = True
-            raise AuthFailed(None, f"the user name is longer than {MAX_IDENTITY_BYTES} bytes")
         if identity not in self.who:
             self.who = (*self.who, identity)
 

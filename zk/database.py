@@ -156,6 +156,7 @@ class Database:
         is_member: bool = False,
         replayed: Callable[[Txn], None] | None = None,
         lock: FileLock | None = None,
+        log_directory: str | None = None,
     ) -> Database:
         """Opens or makes the database in `directory` and ends the sessions of former processes. Synchronous, and
         waits for no disk.
@@ -168,7 +169,9 @@ class Database:
         replayed: called with the transactions behind the last snapshot. lock: from `Storage.hand_over`.
         Raises: DirectoryInUse, ForeignDirectory, CorruptStore; StorageError, OSError.
         """
-        database = cls._load(files, directory.rstrip("/") or "/", now_ms, run_blocking, replayed, lock)
+        database = cls._load(
+            files, directory.rstrip("/") or "/", log_directory, now_ms, run_blocking, replayed, lock
+        )
         database.sync = sync
         database.is_member = is_member
         database.snapshot_every = snapshot_every
@@ -203,6 +206,7 @@ class Database:
         cls,
         files: Files,
         directory: str,
+        log_directory: str | None,
         now_ms: Callable[[], int],
         run_blocking: RunBlocking | None,
         replayed: Callable[[Txn], None] | None,
@@ -224,7 +228,7 @@ class Database:
             if replayed is not None:
                 replayed(txn)
 
-        storage, recovery = Storage.open(files, directory, restore, apply, lock)
+        storage, recovery = Storage.open(files, directory, restore, apply, lock, log_directory)
         return cls(storage, tree, sessions, now_ms, recovery, run_blocking)
 
     # -- sessions

@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from typing import Protocol
 
 OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
+LOCK_NAME = ".lock"
+DATA_NAME = "version-2"
 
 
 class File(Protocol):
@@ -68,3 +70,15 @@ class Files(Protocol):
 
     def lock(self, path: str) -> FileLock | None:
         """Takes the exclusive lock on a file (made if missing) without waiting; None if another holds it."""
+
+
+def numbered(names: list[str], prefix: str) -> list[tuple[int, str]]:
+    """(zxid, name) of the files called <prefix><hex>, in order."""
+    found = []
+    for name in names:
+        if name.startswith(prefix):
+            try:
+                found.append((int(name[len(prefix) :], 16), name))
+            except ValueError:
+                continue
+    return sorted(found)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from zk.data import MAX_PACKET_BYTES
-from zk.sessions import MAX_TICKS, MIN_TICKS
+from zk.sessions import session_timeout_range
 
 if TYPE_CHECKING:
     from zk.connection import Connection
@@ -72,13 +72,16 @@ def _cons(server: Server) -> str:
 
 def _conf(server: Server) -> str:
     limits = server.limits
+    shortest, longest = session_timeout_range(
+        limits.tick_ms, limits.min_session_timeout_ms, limits.max_session_timeout_ms
+    )
     return (
         f"dataDir={server.database.storage.directory}/version-2\n"
-        f"dataLogDir={server.database.storage.directory}/version-2\n"
+        f"dataLogDir={server.database.storage.log_directory}/version-2\n"
         f"tickTime={limits.tick_ms}\n"
         f"maxClientCnxns={limits.max_connections_per_ip}\n"
-        f"minSessionTimeout={limits.tick_ms * MIN_TICKS}\n"
-        f"maxSessionTimeout={limits.tick_ms * MAX_TICKS}\n"
+        f"minSessionTimeout={shortest}\n"
+        f"maxSessionTimeout={longest}\n"
         f"jute.maxbuffer={limits.max_packet_bytes or MAX_PACKET_BYTES}\n"
         f"serverId={server.id}\n"
     )
@@ -137,3 +140,14 @@ WORDS: dict[bytes, Callable[[Server], str]] = {
     b"wchs": _wchs,
     b"envi": _envi,
 }
+
+
+def respond(server: Server, first_bytes: bytes) -> str | None:
+    """Return the response to a four-letter command, or None if the bytes are not one."""
+    command = WORDS.get(first_bytes)
+    if command is None:
+        return None
+    word, allowed = first_bytes.decode(), server.limits.four_letter_words
+    if allowed is not None and word not in allowed:
+        return f"{word} is not executed because it is not in the whitelist.\n"  # ZooKeeper's exact text
+    return command(server)

@@ -55,6 +55,9 @@ class Limits(NamedTuple):
     max_connections: int = 50_000
     max_connections_per_ip: int = 60
     max_operations: int = 0
+    min_session_timeout_ms: int | None = None
+    max_session_timeout_ms: int | None = None
+    four_letter_words: frozenset[str] | None = None
 
 
 class Latency:

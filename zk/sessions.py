@@ -40,9 +40,18 @@ def is_embedded(session_id: int) -> bool:
     return session_id >> 56 == EMBEDDED_SERVER_ID
 
 
-def negotiated_timeout_ms(wanted_ms: int, tick_ms: int) -> int:
-    """What a client gets that asks for `wanted_ms`."""
-    return min(max(wanted_ms, MIN_TICKS * tick_ms), MAX_TICKS * tick_ms)
+def session_timeout_range(
+    tick_ms: int, min_ms: int | None = None, max_ms: int | None = None
+) -> tuple[int, int]:
+    """Return minSessionTimeout and maxSessionTimeout, with ZooKeeper's defaults for those that are None."""
+    return min_ms or MIN_TICKS * tick_ms, max_ms or MAX_TICKS * tick_ms
+
+
+def negotiated_timeout_ms(
+    requested_ms: int, tick_ms: int, min_ms: int | None = None, max_ms: int | None = None
+) -> int:
+    shortest, longest = session_timeout_range(tick_ms, min_ms, max_ms)
+    return min(max(requested_ms, shortest), longest)
 
 
 class Session:

@@ -26,6 +26,7 @@ forget what was acknowledged.
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple, TypeVarTuple
@@ -34,8 +35,11 @@ from zk import snapshot as snapshots
 from zk import txnlog
 from zk.disk_reserve import OUT_OF_SPACE, Reserve
 from zk.errors import CorruptStore, DirectoryInUse, ForeignDirectory
-from zk.files import OUT_OF_DESCRIPTORS, File, FileLock, Files
+from zk.files import DATA_NAME as DATA_NAME
+from zk.files import LOCK_NAME, OUT_OF_DESCRIPTORS, File, FileLock, Files
+from zk.files import numbered as numbered
 from zk.jute import JuteError
+from zk.log_directory import check_log_directory, with_log_directory
 from zk.snapshot import Snapshot
 from zk.transactions import Txn, changes_of, decode, encode
 
@@ -46,13 +50,22 @@ SNAPSHOTS_KEPT = 2
 # A log file is longer than it has to be by up to so much: a sync that need not write the file's length takes a fifth less
 # time.
 ROOM_BYTES = 64 * 1024
-LOCK_NAME = ".lock"
 SECRET_NAME = ".session-secret"
 SECRET_BYTES = 32
 RESERVE_NAME = ".reserve"
-DATA_NAME = "version-2"
 MEMBER_NAME = "memberSince"  # of a member of an ensemble (zk/ensemble/replica.py)
-_HARMLESS_NAMES = frozenset((LOCK_NAME, SECRET_NAME, RESERVE_NAME, DATA_NAME, "myid", "lost+found"))
+_HARMLESS_NAMES = frozenset(
+    (
+        LOCK_NAME,
+        SECRET_NAME,
+        RESERVE_NAME,
+        DATA_NAME,
+        "myid",
+        "initialize",
+        "zookeeper_server.pid",
+        "lost+found",
+    )
+)
 
 Arguments = TypeVarTuple("Arguments")
 
@@ -102,10 +115,12 @@ class Storage:
     `write_snapshot` apart.
     """
 
-    def __init__(self, files: Files, directory: str, lock: FileLock) -> None:
+    def __init__(self, files: Files, directory: str, log_directory: str | None, lock: FileLock) -> None:
         self._files = files
         self.directory = directory
+        self.log_directory = log_directory or directory
         self._data = f"{directory}/{DATA_NAME}"
+        self._logs = f"{self.log_directory}/{DATA_NAME}"
         self._lock = lock
         self._log: File | None = None  # the next append begins a file if there is none
         self._size = 0  # of the current file, as far as it is good
@@ -131,6 +146,7 @@ class Storage:
         restore: Callable[[Snapshot], None],
         apply: Callable[[Txn], object],
         lock: FileLock | None = None,
+        log_directory: str | None = None,
     ) -> tuple[Storage, Recovery]:
         """Opens or makes a store: calls `restore` with the latest snapshot, if there is one, and `apply` with
         every later transaction.
@@ -138,14 +154,16 @@ class Storage:
         lock: what `hand_over` returned.
         Raises: DirectoryInUse, ForeignDirectory, CorruptStore, OSError.
         """
-        made = [] if lock else _make_directory(files, directory)
-        lock = lock or files.lock(f"{directory}/{LOCK_NAME}")
+        made = [] if lock else _make_directory(files, directory, log_directory)
+        view = with_log_directory(files, directory, log_directory)
+        lock = lock or view.lock(f"{directory}/{LOCK_NAME}")
         if lock is None:
             raise DirectoryInUse(
                 f"{directory} is in use by another process: stop it, or choose another directory"
             )
         try:
-            storage = cls(files, directory, lock)
+            check_log_directory(files, directory, log_directory)
+            storage = cls(view, directory, log_directory, lock)
             if files.mkdir(storage._data):
                 made = [*made, directory, storage._data]
             storage._dirty_directories = made
@@ -158,6 +176,14 @@ class Storage:
         names = [name for name, _ in self._files.listdir(self._data)]
         self.is_member = MEMBER_NAME in names
         found, logs = numbered(names, "snapshot."), numbered(names, "log.")
+        # A standalone server that has written a log starts with snapshot.0 or has taken several snapshots. A single later
+        # one is a copy, and a follower may have received all its snapshots from leaders.
+        if found and not logs and (len(found) > 1 or not found[0][0]) and "acceptedEpoch" not in names:
+            logger.warning(
+                "%s has no transaction log, so changes after %s are missing; if the server had a dataLogDir, set it",
+                self._logs,
+                found[-1][1],
+            )
         snapshot, bad = self._load_snapshot(found, logs[0][0] if logs else None)
         if snapshot is not None:
             restore(snapshot)
@@ -193,7 +219,7 @@ class Storage:
         first = max((index for index, (zxid, _) in enumerate(found) if zxid <= covered + 1), default=0)
         replayed = cut_bytes = 0
         for begin_zxid, name in found[first:]:
-            path = f"{self._data}/{name}"
+            path = f"{self._logs}/{name}"
             raw = self._files.read(path)
             records, end = txnlog.scan(path, raw)
             replayed += self._apply_records(path, raw, records, apply)
@@ -250,7 +276,7 @@ class Storage:
             kept = f"nowhere ({error.strerror})"
         logger.warning(
             "%s/%s holds no whole transaction at byte %d: it ends there, and the %d bytes behind are kept in %s",
-            self._data,
+            self._logs,
             name,
             position,
             len(cut),
@@ -341,7 +367,7 @@ class Storage:
         self._torn, self._room = False, 0
 
     def _begin_file(self, zxid: int) -> File:
-        path = f"{self._data}/log.{zxid:x}"
+        path = f"{self._logs}/log.{zxid:x}"
         log = self._files.open(path, create=True)
         try:
             log.truncate(0)
@@ -470,7 +496,7 @@ class Storage:
         return self._lock
 
 
-def _make_directory(files: Files, directory: str) -> list[str]:
+def _make_directory(files: Files, directory: str, log_directory: str | None) -> list[str]:
     """Makes the directory, or looks whether it can be ours. Returns the directories whose entries changed.
 
     Raises: ForeignDirectory.
@@ -483,24 +509,15 @@ def _make_directory(files: Files, directory: str) -> list[str]:
         return [above or ("/" if directory.startswith("/") else ".")]
     except NotADirectoryError:
         raise ForeignDirectory(f"{directory} is a file: choose another directory") from None
+    if log_directory is not None:  # dataLogDir may be inside dataDir.
+        inside = f"{os.path.realpath(log_directory)}{os.sep}".startswith
+        names = {name for name in names if not inside(f"{os.path.realpath(f'{directory}/{name}')}{os.sep}")}
     if DATA_NAME not in names and not names <= _HARMLESS_NAMES:
         foreign = min(names - _HARMLESS_NAMES)
         raise ForeignDirectory(
             f"{directory} is not empty and holds no store (there is {foreign!r}): choose another directory"
         )
     return []
-
-
-def numbered(names: list[str], prefix: str) -> list[tuple[int, str]]:
-    """(zxid, name) of the files called <prefix><hex>, in order."""
-    found = []
-    for name in names:
-        if name.startswith(prefix):
-            try:
-                found.append((int(name[len(prefix) :], 16), name))
-            except ValueError:
-                continue
-    return sorted(found)
 
 
 def _new_epoch(before: int, after: int) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -133,46 +133,37 @@ def cluster(
 
 @commands.command()
 def zookeeper(
-    listen: str = option("HOST:PORT", "Port 0 picks one.", usual="127.0.0.1:2181"),
-    data_dir: str = option(
-        "DIR",
-        "Where the znodes lie; a broker has its own in DIR/zk of its data.",
-        usual="./pykbroker-data/zk",
+    listen: str | None = option(
+        "HOST:PORT", "Address for clients; port 0 picks a free one. [127.0.0.1:2181]"
     ),
-    tick_ms: int = option("", "Sessions last 2 to 20 of these.", usual=2000, least=10),
-    max_connections_per_ip: int = option("", "0: any.", usual=60, least=0),
-    tls_certificate: str | None = option("FILE", "PEM with certificate and key: then the port speaks TLS."),
-    tls_client_ca: str | None = option("FILE", "PEM with who signs the certificates that clients must show."),
-    config: str | None = option("FILE", "A zoo.cfg, with the servers of an ensemble; options win over it."),
+    data_dir: str | None = option(
+        "DIR", "Directory for snapshots and the transaction log. [./pykbroker-data/zk]"
+    ),
+    tick_ms: int | None = option(
+        "MS", "tickTime: session timeouts range from 2 to 20 ticks. [2000]", least=10
+    ),
+    max_connections_per_ip: int | None = option("N", "maxClientCnxns; 0 means no limit. [60]", least=0),
+    tls_certificate: str | None = option(
+        "FILE", "Require TLS on the client port, with the certificate and key in this PEM file."
+    ),
+    tls_client_ca: str | None = option(
+        "FILE", "Require client certificates signed by a CA in this PEM file."
+    ),
+    config: str | None = option("FILE", "Read a zoo.cfg or zookeeper.properties. Other options override it."),
     ready_fd: int | None = READY_FD,
 ) -> int:
-    """Serve znodes to clients of ZooKeeper, without a broker."""
+    """Run a ZooKeeper-compatible server, without a broker.
+
+    It also reads the ZOO_* and ZOOKEEPER_* environment variables of ZooKeeper's images. See docs/zookeeper.md.
+    """
     from pykbroker.cli import zookeeper
-    from zk.server import Limits
+    from pykbroker.config.zookeeper_plan import ZooKeeperOptions, plan_zookeeper
 
     program_log.configure("info")
-    ensemble = None
-    if config is not None:
-        from pykbroker.config.zoo_cfg import read_zoo_cfg
-
-        found = read_zoo_cfg(config)
-        context = click.get_current_context()
-
-        def chosen(option: str, said: Any) -> Any:
-            is_given = context.get_parameter_source(option) is not click.core.ParameterSource.DEFAULT
-            return context.params[option] if is_given or said is None else said
-
-        listen, data_dir = chosen("listen", found.listen), chosen("data_dir", found.data_dir)
-        tick_ms = chosen("tick_ms", found.tick_ms)
-        max_connections_per_ip = chosen("max_connections_per_ip", found.max_connections_per_ip)
-        if found.ignored:
-            program_log.get_logger(__name__).warning(
-                "%s: these change nothing here: %s", config, ", ".join(found.ignored)
-            )
-        ensemble = found if len(found.servers) > 1 else None
-    limits = Limits(tick_ms=tick_ms, max_connections_per_ip=max_connections_per_ip)
-    tls = zookeeper.tls_of(tls_certificate, tls_client_ca)
-    return zookeeper.run(listen, data_dir, ready_fd, limits, tls, ensemble)
+    plan = plan_zookeeper(
+        config, os.environ, ZooKeeperOptions(listen, data_dir, tick_ms, max_connections_per_ip)
+    )
+    return zookeeper.run(plan, zookeeper.server_tls(tls_certificate, tls_client_ca), ready_fd)
 
 
 @commands.command()

@@ -1,7 +1,7 @@
 """`pykbroker container ...`: the entry point of the image in docs/container.
 
-no arguments, or only options         `pykbroker dev` with a control port; in a registry's container, `pykbroker registry`
-confluent-run                         the start script of Confluent's images: `pykbroker serve` or `pykbroker registry`
+no arguments, or only options         `pykbroker dev` with a control port, or `registry` or `zookeeper` in their containers
+confluent-run                         the start script of Confluent's images: `pykbroker serve`, `registry` or `zookeeper`
 pykbroker serve, kafka-topics --list  that command, in this process, which receives the signals of `docker stop`
 bash -c "...", /etc/kafka/docker/run  another program
 """
@@ -19,9 +19,9 @@ BROKER_VARIABLES = ("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_
 def arguments_of(given: Sequence[str]) -> Sequence[str]:
     """Return the arguments for `pykbroker`. If they name another program, replace this process with it."""
     if not given or given[0].startswith("-"):
-        return [*(["registry"] if is_registry_container() else DEV), *given]
+        return [*(service_command() or DEV), *given]
     if given[0] == "confluent-run":
-        return ["registry" if is_registry_container() else "serve", *given[1:]]
+        return [*(service_command() or ["serve"]), *given[1:]]
     if given[0] == "pykbroker":
         return given[1:]
     if not given[0].startswith("kafka-") and shutil.which(given[0]):
@@ -29,7 +29,14 @@ def arguments_of(given: Sequence[str]) -> Sequence[str]:
     return given
 
 
-def is_registry_container() -> bool:
-    """Return whether the environment is that of Confluent's registry image and configures no broker."""
-    is_broker = any(name in os.environ for name in BROKER_VARIABLES)
-    return "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS" in os.environ and not is_broker
+def service_command() -> list[str] | None:
+    """Return the command for an environment that configures a schema registry or ZooKeeper, and no broker."""
+    if any(name in os.environ for name in BROKER_VARIABLES):
+        return None
+    if "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS" in os.environ:
+        return ["registry"]
+    if any(name.endswith("ZOOKEEPER_CONNECT") for name in os.environ):
+        return None
+    from pykbroker.config.zookeeper_variables import configures_server
+
+    return ["zookeeper"] if configures_server(os.environ) else None

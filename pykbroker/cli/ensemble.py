@@ -1,7 +1,6 @@
-"""`pykbroker zookeeper` as one of several servers that keep the same znodes. (zk/ensemble)
+"""`pykbroker zookeeper` as a server of an ensemble (zk/ensemble).
 
-Start: bind all ports, open the directory, and take part. Clients that come before there is a leader are sent away, as
-ZooKeeper does it.
+All ports are bound before the directory is opened. Like ZooKeeper, the server disconnects clients while there is no leader.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from functools import partial
 import trio
 
 from pykbroker.cli.zookeeper import SNAPSHOT_EVERY, until_ended
-from pykbroker.config.zoo_cfg import ZooCfg, number_of_this
+from pykbroker.config.zookeeper_plan import ZooKeeperPlan
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.threads import Worker
@@ -29,52 +28,76 @@ from zk.ensemble.replica import Replica
 from zk.ensemble.servers import QuorumServer
 from zk.ensemble.term import PeerIo
 from zk.errors import StoreOpenError
+from zk.log_directory import with_log_directory
 from zk.server import Limits
 from zk.transport import Polled
 
 logger = get_logger(__name__)
 
 
-class KeptOpen(trio.abc.Listener[trio.abc.Stream]):
-    """A port that outlives those who serve it in turn."""
+class BorrowedListener(trio.abc.Listener[trio.abc.Stream]):
+    """A listener that ignores `aclose`, so that the servers of successive terms can use the same port."""
 
-    def __init__(self, port: trio.abc.Listener[trio.abc.Stream]) -> None:
-        self._port = port
+    def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
+        self._listener = listener
 
     async def accept(self) -> trio.abc.Stream:
-        return await self._port.accept()
+        return await self._listener.accept()
 
     async def aclose(self) -> None:
         await trio.lowlevel.checkpoint()
 
 
-async def take_part(
+def open_replica(world: World, plan: ZooKeeperPlan) -> Replica:
+    """Open the server's data, and write `myid` if the ID came from the environment. Raise StartError."""
+    files = with_log_directory(world.files, plan.data_dir, plan.log_dir)
+    open_files = partial(open_database, plan.data_dir, world, "always", log_directory=plan.log_dir)
+    with opening(plan.data_dir):
+        replica = Replica(files, open_files, SNAPSHOT_EVERY)
+        if not world.files.exists(f"{plan.data_dir}/myid"):
+            world.files.atomic_write(f"{plan.data_dir}/myid", f"{plan.server_id}\n".encode())
+    if replica.last_zxid and not replica.accepted_epoch:
+        logger.warning(
+            "%s contains the data of a standalone server. The other servers must start with a copy of it or with empty"
+            " directories, because ZAB cannot tell two standalone histories apart",
+            plan.data_dir,
+        )
+    return replica
+
+
+async def run_quorum_peer(
     world: World,
+    plan: ZooKeeperPlan,
     port: ListeningSocket,
-    data_dir: str,
-    ready_fd: int | None,
     limits: Limits,
     tls: ssl.SSLContext | None,
-    settings: ZooCfg,
+    ready_fd: int | None,
 ) -> int:
-    """Until a signal ends it; the exit code."""
-    servers = settings.servers
-    number = number_of_this(data_dir, servers)
+    """Run until a signal arrives or the disk fails, and return the exit code."""
+    servers, server_id = plan.config.servers, plan.server_id
+    assert server_id is not None
     tick_s = limits.tick_ms / 1000
-    sync_s = tick_s * settings.sync_limit
-    times = Timeouts(tick_s, tick_s * settings.init_limit, sync_s, silence_s=sync_s)
-    own = servers[number]
-    name = f"server.{number}"
+    sync_s = tick_s * plan.config.sync_limit
+    timeouts = Timeouts(tick_s, tick_s * plan.config.init_limit, sync_s, silence_s=sync_s)
+    own = servers[server_id]
     host = bracketed(own.host)
-    peers = bind_option(world.network, name, f"{host}:{own.peers}")
-    votes = bind_option(world.network, name, f"{host}:{own.votes}")
-    with opening(data_dir):
-        replica = Replica(world.files, partial(open_database, data_dir, world, "always"), SNAPSHOT_EVERY)
-    clients = KeptOpen(port if tls is None else trio.SSLListener(port, tls))
+    if plan.config.listens_on_all_ips:
+        host = "[::]" if ":" in own.host else "0.0.0.0"
+    quorum_port = bind_option(world.network, f"server.{server_id}", f"{host}:{own.quorum_port}")
+    election_port = bind_option(world.network, f"server.{server_id}", f"{host}:{own.election_port}")
+    if tls is not None:
+        logger.warning(
+            "TLS applies only to the client port: any host that reaches ports %d and %d can read and change all znodes;"
+            " allow only the other servers to connect to them",
+            own.quorum_port,
+            own.election_port,
+        )
+    replica = open_replica(world, plan)
+    clients = BorrowedListener(port if tls is None else trio.SSLListener(port, tls))
     poller = world.network.new_poller(world.clock)
 
     async def serve(server: QuorumServer | None) -> None:
-        """The port for clients, by whichever server there is."""
+        """Serve the client port for one term, or reject clients between terms."""
         if server is None:
             await trio.serve_listeners(reject_client, [clients])
         elif tls is None:
@@ -83,27 +106,28 @@ async def take_part(
             await server.run([clients])
 
     worker = Worker(poller)
-    config = EnsembleConfig(
-        number, {each: ServerAddress(*server) for each, server in servers.items()}, times, limits
-    )
+    addresses = {
+        number: ServerAddress(each.host, each.quorum_port, each.election_port)
+        for number, each in servers.items()
+    }
     io = PeerIo(
         world.network.connect,
         lambda stream: Polled(world.network.for_poller(stream), poller),
         serve,
         worker.start,
     )
-    member = QuorumPeer(config, replica, io)
+    peer = QuorumPeer(EnsembleConfig(server_id, addresses, timeouts, limits), replica, io)
 
-    async def work() -> object:
+    async def maintain() -> OSError | None:
         try:
-            await member.run(votes, peers)
-        except* StoreOpenError as group:  # after the leader's history had taken the place of this one's
+            await peer.run(election_port, quorum_port)
+        except* StoreOpenError as group:  # Reopening failed after a truncation or a snapshot.
             raise StartError(describe(group), ExitCode.DATAERR) from None
         return replica.database.failure
 
     try:
-        said = f"zookeeper is server {number} of {len(servers)}, on", data_dir
-        return await until_ended(said, port, ready_fd, work, poller.run)
+        ready_line = f"zookeeper is server {server_id} of {len(servers)}, on", plan.data_dir
+        return await until_ended(ready_line, port, ready_fd, maintain, poller.run)
     finally:
         port.close()
         worker.close()

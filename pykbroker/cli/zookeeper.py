@@ -1,6 +1,6 @@
-"""`pykbroker zookeeper`: znodes on a port, without a broker. (zk/server.py)
+"""`pykbroker zookeeper`: a ZooKeeper-compatible server (zk/server.py) without a broker.
 
-Start: bind the port (a busy one ends the start before anything is touched), lock and open the directory, accept.
+The port is bound before the directory is opened, so that a port in use stops startup before any file changes.
 """
 
 from __future__ import annotations
@@ -25,99 +25,115 @@ from pykbroker.server.net.binding import bind_option
 from zk.server import Limits
 
 if TYPE_CHECKING:
-    from pykbroker.config.zoo_cfg import ZooCfg
+    from pykbroker.config.zookeeper_plan import ZooKeeperPlan
 
 logger = get_logger(__name__)
 
-# Writes: a server gets more of them than a broker, and its next start may take 0.1 s longer.
+# A server gets more writes than a broker's embedded store, and may take 0.1 s longer to replay them at startup.
 SNAPSHOT_EVERY = 10_000
 
 
-def run(
-    listen: str,
-    data_dir: str,
-    ready_fd: int | None,
-    limits: Limits,
-    tls: ssl.SSLContext | None = None,
-    ensemble: ZooCfg | None = None,
-) -> int:
-    """Serves until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129); 74 when the disk fails.
-
-    ensemble: the settings of a file that names several servers.
-    """
+def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -> int:
+    """Serve until SIGTERM (exit code 0), Ctrl-C (130), SIGHUP (129) or a disk failure (74)."""
+    for warning in plan.warnings:
+        logger.warning("%s", warning)
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    world = machine()
-    port = bind_option(world.network, "--listen", listen)
-    if ensemble is not None:
-        from pykbroker.cli.ensemble import take_part
+    world, limits = machine(), limits_of(plan)
+    port = bind_option(world.network, plan.listen_source, plan.listen)
+    if plan.server_id is not None:
+        from pykbroker.cli.ensemble import run_quorum_peer
 
-        return run_loop(take_part, world, port, data_dir, ready_fd, limits, tls, ensemble)
-    with opening(data_dir):
-        database = open_database(data_dir, world, "always")
+        return run_loop(run_quorum_peer, world, plan, port, limits, tls, ready_fd)
+    with opening(plan.data_dir):
+        database = open_database(plan.data_dir, world, "always", log_directory=plan.log_dir)
     database.snapshot_every = SNAPSHOT_EVERY
 
-    async def work() -> object:
+    async def maintain() -> OSError | None:
         await database.run()
         return database.failure
 
     async def serve() -> int:
         clients = partial(serve_many, database, port, world, limits, tls)
         try:
-            return await until_ended(("zookeeper is ready on", data_dir), port, ready_fd, work, clients)
+            return await until_ended(
+                ("zookeeper is ready on", plan.data_dir), port, ready_fd, maintain, clients
+            )
         finally:
             await database.close()
 
     return run_loop(serve)
 
 
-def tls_of(certificate: str | None, client_ca: str | None) -> ssl.SSLContext | None:
-    """TLS with the certificate and key of a PEM file. client_ca: then clients must show a certificate that it signed."""
+def limits_of(plan: ZooKeeperPlan) -> Limits:
+    config, defaults = plan.config, Limits()
+    per_ip = config.max_connections_per_ip
+    return Limits(
+        tick_ms=plan.tick_ms,
+        max_connections=config.max_connections or defaults.max_connections,
+        max_connections_per_ip=defaults.max_connections_per_ip if per_ip is None else per_ip,
+        min_session_timeout_ms=config.min_session_timeout_ms,
+        max_session_timeout_ms=config.max_session_timeout_ms,
+        four_letter_words=config.four_letter_words,
+    )
+
+
+def server_tls(certificate: str | None, client_ca: str | None) -> ssl.SSLContext | None:
+    """Return the TLS context for --tls-certificate and --tls-client-ca, or None if neither was given."""
     if certificate is None:
         if client_ca is not None:
-            raise ConfigError("--tls-client-ca", client_ca, "it needs --tls-certificate beside it")
+            raise ConfigError("--tls-client-ca", client_ca, "it requires --tls-certificate")
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    option, value = "--tls-certificate", certificate
+    option, path = "--tls-certificate", certificate
     try:
-        context.load_cert_chain(certificate, password=lambda: "")  # or OpenSSL asks for one at the terminal
+        context.load_cert_chain(certificate, password=lambda: "")  # OpenSSL would otherwise prompt for one.
         if client_ca is not None:
-            option, value = "--tls-client-ca", client_ca
+            option, path = "--tls-client-ca", client_ca
             context.load_verify_locations(client_ca)
             context.verify_mode = ssl.CERT_REQUIRED
-    except (OSError, ValueError) as error:  # ssl.SSLError is the first
-        reason = missing_in(value, with_key=value is certificate) or getattr(error, "strerror", None) or error
-        raise ConfigError(option, value, f"no PEM file that can be used: {reason}") from None
+    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError.
+        reason = _diagnose_pem(path, needs_key=option == "--tls-certificate")
+        reason = reason or getattr(error, "strerror", None) or str(error)
+        raise ConfigError(option, path, f"not a usable PEM file: {reason}") from None
     return context
 
 
-def missing_in(path: str, with_key: bool) -> str | None:
-    """What a PEM file lacks, for which OpenSSL has no words; None: nothing that can be seen."""
+def _diagnose_pem(path: str, needs_key: bool) -> str | None:
+    """Return what is visibly wrong with a PEM file, because OpenSSL's errors do not say."""
     try:
         with open(path, "rb") as file:
             data = file.read()
     except OSError:
         return None
     if b"\0" in data:
-        return "it is binary, or saved in UTF-16; save it as UTF-8, or convert it with `openssl x509 -inform der`"
+        return "it is binary or UTF-16; save it as UTF-8, or convert it with `openssl x509 -inform der`"
     if b"-----BEGIN CERTIFICATE" not in data and b"-----BEGIN TRUSTED" not in data:
-        return "there is no certificate in it"
-    if with_key and b"PRIVATE KEY-----" not in data:
-        return "there is no private key in it; put both into one file"
-    return "its private key has a password; give one without" if with_key and b"ENCRYPTED" in data else None
+        return "it contains no certificate"
+    if needs_key and b"PRIVATE KEY-----" not in data:
+        return "it contains no private key; put the certificate and the key into one file"
+    return (
+        "its private key has a password; use an unencrypted key"
+        if needs_key and b"ENCRYPTED" in data
+        else None
+    )
 
 
 async def until_ended(
-    said: tuple[str, str],
+    ready_line: tuple[str, str],
     port: ListeningSocket,
     ready_fd: int | None,
-    work: Callable[[], Awaitable[object]],
-    beside: Callable[[], Awaitable[object]] | None = None,
-    who: str = "server",
+    maintain: Callable[[], Awaitable[object]],
+    background: Callable[[], Awaitable[object]] | None = None,
+    role: str = "server",
 ) -> int:
-    """Until a signal comes, or `work` returns why the disk has failed; the exit code.
+    """Announce that the process is ready, run until a signal or a disk failure, and return the exit code.
 
-    said: what it is, and where its data lie. beside: runs as long.
+    Args:
+        ready_line: The words before the address, and the data directory.
+        maintain: Runs the database, and returns the error with which the disk failed.
+        background: A task that runs for just as long.
+        role: What the log calls this process.
     """
     exit_codes: list[int] = []
 
@@ -127,13 +143,13 @@ async def until_ended(
 
     async with trio.open_nursery() as nursery:
         await nursery.start(stop_on_signals, stop)
-        if beside is not None:
-            nursery.start_soon(beside)
-        reached = reached_at(port.host, port.port)
-        what, directory = said
-        say(f"pykbroker {what} {reached}; data in {directory}")
-        tell_ready(ready_fd, reached)
+        if background is not None:
+            nursery.start_soon(background)
+        address = reached_at(port.host, port.port)
+        status, directory = ready_line
+        say(f"pykbroker {status} {address}; data in {directory}")
+        tell_ready(ready_fd, address)
         settle_the_collector()
-        logger.error("the disk failed and the %s stops: %s", who, await work())
+        logger.error("Stopping the %s because the disk failed: %s", role, await maintain())
         stop(ExitCode.IOERR)
     return exit_codes[0]

@@ -39,6 +39,14 @@ def test_registry_variables_select_the_registry(monkeypatch: pytest.MonkeyPatch)
     assert arguments_of([]) == [*DEV]
 
 
+@pytest.mark.parametrize("variable", ["ZOOKEEPER_CLIENT_PORT", "ZOO_MY_ID", "ALLOW_ANONYMOUS_LOGIN"])
+def test_zookeeper_variables_select_zookeeper(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(variable, "1")
+    assert arguments_of([]) == arguments_of(["confluent-run"]) == ["zookeeper"]
+    monkeypatch.setenv("KAFKA_CFG_ZOOKEEPER_CONNECT", "zookeeper:2181")
+    assert arguments_of([]) == [*DEV]
+
+
 def test_image_supports_all_schema_types() -> None:
     assert "[auth,registry]" in (FOLDER / "Dockerfile").read_text()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pykbroker.cli.zookeeper import tls_of
+from pykbroker.cli.zookeeper import server_tls
 from pykbroker.errors import ConfigError
 
 CERTIFICATE = trustme.CA().issue_cert("127.0.0.1")
@@ -21,7 +21,7 @@ KEY = CERTIFICATE.private_key_pem.bytes()
 def test_a_file_as_people_save_it(tmp_path: Path, data: bytes) -> None:
     file = tmp_path / "both.pem"
     file.write_bytes(data)
-    assert tls_of(str(file), None) is not None
+    assert server_tls(str(file), None) is not None
 
 
 @pytest.mark.parametrize(
@@ -40,4 +40,4 @@ def test_what_a_file_lacks(tmp_path: Path, data: bytes, reason: str) -> None:
     file = tmp_path / "some.pem"
     file.write_bytes(data)
     with pytest.raises(ConfigError, match=reason):
-        tls_of(str(file), None)
+        server_tls(str(file), None)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import trio
 
 from pykbroker import cli
+from pykbroker.config.zookeeper_variables import is_zookeeper_variable
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.machine.children import Child, Fork, spawn
 
@@ -65,6 +66,12 @@ class ClusterProcess:
         self.name, self.listen, self.id = name, listen, id
         self.process: Child | None = None
         self._arguments, self._environ = arguments, plan.environ()
+        if (
+            arguments(listen)[0] == "zookeeper"
+        ):  # The variables describe the brokers, or some other ZooKeeper.
+            self._environ = {
+                name: value for name, value in self._environ.items() if not is_zookeeper_variable(name)
+            }
         self._has_begun = False  # it was forked, and has not been heard of
 
     def begin(self, fork: Fork) -> None:

@@ -8,7 +8,7 @@ import trio
 from tests.zk.ensemble.simulated import LIMITS, PORT, TIMEOUTS, Ensemble, Server, with_ensemble
 from tests.zk.raw_client import Raw, create
 from zk import schemas
-from zk.access import digest_id
+from zk.access import MAX_CREDENTIAL_LENGTH, digest_id
 from zk.data import Acl, KeeperState, Perms, WatchEvent
 from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists
 from zk.link import Credential
@@ -126,13 +126,10 @@ async def test_sync_takes_one_round_trip_to_a_quorum_and_writes_nothing(
 async def test_long_user_name_fails_only_its_own_client(ensemble: Ensemble) -> None:
     _, follower, _ = await ensemble.roles()
     serving = follower.serving
+    longest = ("\N{GRINNING FACE}" * (MAX_CREDENTIAL_LENGTH - 1) + ":").encode()
     with pytest.raises(AuthFailed):
-        await ensemble.new_client(
-            follower, credentials=[Credential("digest", ("€" * 3000 + ":x").encode())]
-        ).create("/a")
-    await ensemble.new_client(
-        follower, credentials=[Credential("digest", ("€" * 2700 + ":x").encode())]
-    ).create("/a")
+        await ensemble.new_client(follower, credentials=[Credential("digest", longest + b"x")]).create("/a")
+    await ensemble.new_client(follower, credentials=[Credential("digest", longest)]).create("/a")
     assert follower.serving is serving
 
 
