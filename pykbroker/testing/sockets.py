@@ -134,12 +134,10 @@ class MemoryTransport(WatchedSocket):
         self._short = count < size
         if count:
             self._room -= count
-            data = b"".join(buffers)
+            data = b"".join(buffers)[:count]
             if self._network.tap is not None:
                 self._network.tap(self, data)
-            self._network.send(
-                self._road, partial(self._far_end.arrive, data if count == size else data[:count])
-            )
+            self._network.send(self._road, partial(self._far_end.arrive, data))
         return count
 
     def send_stored(self, stored: Stored, count: int) -> int:

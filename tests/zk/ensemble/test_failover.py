@@ -194,7 +194,7 @@ async def test_client_that_floods_a_follower_does_not_overflow_its_link_to_the_l
 ) -> None:
     monkeypatch.setattr(peer_link, "MAX_UNSENT_BYTES", 2 * servers.MAX_PENDING_BYTES)
     leader, follower, _ = await ensemble.roles()
-    follower.stop()
+    follower.stop()  # Its new link gets the lower limit.
     follower.start()
     await ensemble.roles()
     serving, credentials = follower.serving, [Credential("digest", b"%4000d:x" % each) for each in range(50)]
