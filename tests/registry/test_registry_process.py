@@ -35,7 +35,7 @@ def running(*arguments: str, **variables: str) -> Iterator[subprocess.Popen[str]
             yield process
         finally:
             process.terminate()
-            process.communicate(timeout=PATIENCE_S)
+            print(*process.communicate(timeout=PATIENCE_S))  # pytest shows the log if the test fails
 
 
 def ready_line(process: subprocess.Popen[str]) -> str:
