@@ -134,10 +134,10 @@ def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> i
 
     if options.schema_registry is None:
         return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum)
-    from pykbroker.cli.registry_beside import registry_beside
+    from pykbroker.cli.registry_process import registry_process
 
-    with registry_beside(config, options.schema_registry, options.log_level):
-        return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum)
+    with registry_process(config, options.schema_registry, options.log_level) as on_ready:
+        return process.run(config, paths, options.ready_fd, zookeeper_listen, quorum, on_ready)
 
 
 def tell_of_loopback(is_told_where: bool) -> None:

@@ -63,6 +63,7 @@ def test_registry_listens_when_the_broker_is_ready_and_exits_with_it(command: st
         assert " ready on " in ready_line(process)
         assert register(f"http://127.0.0.1:{port}", "orders", '"int"') == 1
         if command == "serve":
+            assert ready_line(process) == f"The schema registry is at http://127.0.0.1:{port}\n"
             process.kill()  # the registry shares its stderr, so `communicate` waits for both
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.1", port))
