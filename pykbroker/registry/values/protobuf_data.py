@@ -177,12 +177,17 @@ def find_message(schema: ProtobufSchema, name: str) -> list[int]:
 
 def new_message(schema: ProtobufSchema, indexes: Sequence[int]) -> Message:
     """Return an empty message of the type that the indexes select. Raises: ValueError."""
-    name, types = schema.resolved.package, schema.resolved.message_type
+    name = schema.resolved.package
+    types: Sequence[Any] = schema.resolved.message_type
     for index in indexes:
         if not 0 <= index < len(types):
             raise ValueError(
                 f"it selects message index {index}, but the schema has {len(types)} messages there"
             )
+        if types[
+            index
+        ].options.map_entry:  # Go's serializers count the entry types of maps, and Java's do not
+            types = sorted(types, key=lambda each: not each.options.map_entry)
         name = f"{name}.{types[index].name}".lstrip(".")
         types = types[index].nested_type
     message: Message = GetMessageClass(schema.pool.FindMessageTypeByName(name))()

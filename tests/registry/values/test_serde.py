@@ -173,6 +173,12 @@ def test_protobuf_message_can_be_named() -> None:
         round_trip("PROTOBUF", EXACT, "{}", "Other")
 
 
+@pytest.mark.parametrize("indexes", [b"\4\0\0", b"\4\0\4"], ids=["Java", "Go"])
+def test_nested_message_index_may_count_map_entries(indexes: bytes) -> None:
+    text = 'syntax = "proto3"; message A { map<int32, bool> a = 1; map<int32, bool> b = 2; message Line { int32 n = 1; } }'
+    assert decode(parse("PROTOBUF", text), Frame(1, indexes + b"\x08\5")) == {"n": 5}
+
+
 def test_json_numbers_keep_their_digits() -> None:
     typed = '[250.123456789012345678, 1.10, 1e400, 0.1, "\\ud800"]'
     assert round_trip("JSON", "{}", typed) == typed
