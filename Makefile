@@ -15,7 +15,7 @@ WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(8, 2 * (os.cpu_count() or 
 # Where this variable is set, as in many containers, each of the many processes that tests start would compile all that it imports.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: run cluster test compiled test-compiled fuzz-extension test-plain test-windows check-windows check format compat compat-reference compat-cluster deaths simulation differential fuzz eos faults troubles bench dist examples clean
+.PHONY: run cluster test compiled test-compiled fuzz-extension test-plain test-oldest-client test-windows check-windows check format compat compat-reference compat-cluster deaths simulation differential fuzz eos faults troubles bench dist examples clean
 
 run: $(VENV)/.run
 	@$(BIN)/pykbroker serve $(ARGS)
@@ -49,6 +49,12 @@ fuzz-extension: $(VENV)/.test compiled
 # the tests of records and logs as plain Python, which is what users without a C compiler run
 test-plain: $(VENV)/.test
 	@PYKBROKER_PLAIN=1 $(RECORD_TESTS)
+
+# the commands that produce and consume, with the oldest confluent-kafka that pyproject.toml allows (wheels up to Python 3.11)
+test-oldest-client: $(VENV)/.test
+	@$(BIN)/pip install --quiet --disable-pip-version-check --upgrade --only-binary :all: --no-deps --target build/oldest-client confluent-kafka==2.1.0
+	@PYTHONPATH=build/oldest-client $(BIN)/python -m pytest -q --case-versions=some tests/cli/test_records.py tests/cli/test_sending.py \
+	  tests/cli/test_receiving.py tests/cli/test_perf_tests.py $(ARGS)
 
 # Windows' own Python in Wine: a broker in a test, the logs, the decisions, and a broker that is killed under a producer
 test-windows: T = tests/testing/test_plugin.py tests/windows tests/broker/test_process.py tests/log tests/core tests/house/test_kill9.py
@@ -173,11 +179,13 @@ $(VENV)/bin/python:
 
 # An edit to the source of the C extension disables the extension. Installing again rebuilds it.
 INSTALL_INPUTS := pyproject.toml hatch_build.py wire/records/parsing.py wire/records/parsing.pxd
+# `PYKBROKER_PLAIN=1 make ...` applies to that run, and must not leave the environment without the extension.
+PIP_INSTALL = PYKBROKER_PLAIN= $(BIN)/pip install --quiet --disable-pip-version-check
 
 $(VENV)/.run: $(INSTALL_INPUTS) | $(VENV)/bin/python
-	@$(BIN)/pip install --quiet --disable-pip-version-check -e .
+	@$(PIP_INSTALL) -e .
 	@touch $@
 
 $(VENV)/.test: $(INSTALL_INPUTS) | $(VENV)/bin/python
-	@$(BIN)/pip install --quiet --disable-pip-version-check -e '.[test]'
+	@$(PIP_INSTALL) -e '.[test]'
 	@touch $@ $(VENV)/.run
