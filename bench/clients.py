@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -72,7 +72,12 @@ def produce(target: Target, topic: str, count: int, size: int, partitions: int =
     payload, send = os.urandom(size), producer.produce
     meter, begin = CpuMeter(*target.pids), time.perf_counter()
     for number in range(count):
-        send(topic, payload, None, number % partitions)
+        while True:
+            try:
+                send(topic, payload, None, number % partitions)
+                break
+            except BufferError:  # the broker is so much slower than this loop that the client's queue is full
+                producer.poll(0.01)
         if not number & 0xFFFF:
             producer.poll(0)
     left = producer.flush(TIMEOUT_S)
@@ -100,7 +105,9 @@ def consume(target: Target, topic: str, count: int) -> Figures:
     got = 0
     meter, begin = CpuMeter(*target.pids), time.perf_counter()
     while got < count and time.perf_counter() - begin < TIMEOUT_S:
-        got += sum(1 for message in consumer.consume(10_000, 1.0) if message.error() is None)
+        got += sum(
+            1 for message in consumer.consume(min(10_000, count - got), 1.0) if message.error() is None
+        )
     took_s = time.perf_counter() - begin
     cpu_us = meter.us_per(count)
     consumer.close()
@@ -108,10 +115,15 @@ def consume(target: Target, topic: str, count: int) -> Figures:
     return {"rate": count / took_s, "cpu_us": cpu_us}
 
 
-def there_and_back(target: Target, count: int, size: int) -> tuple[Figures, Figures]:
-    """Produce into a fresh topic, then consume it."""
+def there_and_back(
+    target: Target, count: int, size: int, rest: Callable[[], None]
+) -> tuple[Figures, Figures]:
+    """Produce into a fresh topic, then consume it. `rest` is called before each of the two measurements."""
     with fresh_topic(target) as topic:
-        return produce(target, topic, count, size), consume(target, topic, count)
+        rest()
+        produced = produce(target, topic, count, size)
+        rest()
+        return produced, consume(target, topic, count)
 
 
 def transactions(target: Target, count: int, messages: int, transactional: bool = True) -> Figures:

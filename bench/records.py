@@ -7,7 +7,7 @@ Codecs: MB/s of unpacked bytes, for the records of a batch of 16 KiB and of 1 Mi
 A library that is not installed is left out.
 
 Formats: us a record, for batches of 100 records of 100 bytes. All figures are the best of the rounds: the machine may be
-busy with other work.
+busy with other work. Set PYKBROKER_PLAIN=1 to measure without the C extension.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from wire.records.batch import Codec, read_header
 from wire.records.compression import compress, decompress
 from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import open_wrapper, read_messages, write_message
-from wire.records.parsing import summarize_records
+from wire.records.parsing import RawRecords, find_by_timestamp, summarize_records, validate_records
 from wire.records.record import Record, build_batch, read_records, unpack_records
 
 SIZES = (16 << 10, 1 << 20)
@@ -239,11 +239,15 @@ def our_batches(codec: Codec) -> Format:
     )
 
 
-def our_walk() -> Format:
+def our_scans() -> Iterator[Format]:
+    """The loops that read records without decoding them."""
     batch = build_batch(RECORDS)
     header = read_header(batch)
     data = unpack_records(batch, header)
-    return Format("v2, a walk that only checks", None, lambda: summarize_records(data, header))
+    yield Format("v2, validate", None, lambda: validate_records(data, COUNT))
+    yield Format("v2, validate for a compacted topic", None, lambda: summarize_records(data, header))
+    yield Format("v2, scan for compaction", None, lambda: list(RawRecords(data, header)))
+    yield Format("v2, search by timestamp", None, lambda: find_by_timestamp(data, header, 0, None))
 
 
 def our_messages(magic: int) -> Format:
@@ -270,7 +274,7 @@ def our_conversion(magic: int, codec: Codec) -> Format:
 
 def our_formats() -> Iterator[Format]:
     yield from map(our_batches, Codec)
-    yield our_walk()
+    yield from our_scans()
     for magic in (0, 1):
         yield our_messages(magic)
         for codec in OLD_CODECS[1:]:

@@ -7,8 +7,10 @@
     python bench/run.py --only produce,start         some of: produce, latency, transactions, small, start
     python bench/run.py --kafka --tls                produce and latency by TLS
 
-Every round does every measure on every broker before the next round begins. Broker CPU is user and system time of
-the process by /proc, the figure that other work on the machine bends least.
+Every round does every measure on every broker before the next round begins, and the broker that goes first changes from
+round to round. Broker CPU is user and system time of the process by /proc, the figure that other work on the machine bends
+least. Two warm-up rounds are discarded. Each throughput measurement waits until the disk and all brokers are idle, so that
+it does not pay for the writeback, JIT compilation or garbage collection of the previous one.
 
 A measure whose rounds span more than 10 % is repeated until its median holds (table.py), or until --most-reps.
 """
@@ -31,9 +33,11 @@ from small_requests import connects, many_connections, metadata, pipelined, prod
 from table import Results, Row, render
 
 from pykbroker_conformance.harness.fetched import Unavailable
+from wire.records.parsing import IS_COMPILED
 
 KINDS = ("produce", "latency", "transactions", "small", "start")
-SIZES = (("100 B", 1_000_000, 100), ("1 KiB", 200_000, 1024))
+SIZES = (("100 B", 3_000_000, 100), ("1 KiB", 800_000, 1024))
+WARM_UP_ROUNDS = 2  # for the JIT, the page cache and late imports
 WITHOUT = "without transactions, 750"
 ROWS = [
     *(
@@ -73,11 +77,13 @@ ROWS = [
 ]
 
 
-def measures(kinds: set[str], scale: float) -> list[tuple[str, Callable[[Target], dict[str, Figures]]]]:
+def measures(
+    kinds: set[str], scale: float, rest: Callable[[], None]
+) -> list[tuple[str, Callable[[Target], dict[str, Figures]]]]:
     """(name, function of a target that gives figures by measure)."""
 
     def both_ways(size: str, count: int, size_bytes: int, target: Target) -> dict[str, Figures]:
-        produced, consumed = there_and_back(target, max(1000, int(count * scale)), size_bytes)
+        produced, consumed = there_and_back(target, max(1000, int(count * scale)), size_bytes, rest)
         return {f"produce {size}": produced, f"consume {size}": consumed}
 
     def single(name: str, work: Callable[[Target], Figures], target: Target) -> dict[str, Figures]:
@@ -119,12 +125,15 @@ def measure_all(
     targets: list[Target], results: Results, kinds: set[str], scale: float, reps: int, most_reps: int
 ) -> None:
     """Rounds over measures over brokers; a part that a broker cannot do is noted, the others go on."""
-    for round_number in range(-1, max(reps, most_reps)):
-        warm_up = round_number < 0  # caches, JIT, first-use imports: done once and thrown away
-        for name, work in measures(kinds, scale * 0.3 if warm_up else scale):
+    rest = partial(procfs.wait_until_idle, *(pid for target in targets for pid in target.pids))
+    rest()
+    for round_number in range(-WARM_UP_ROUNDS, max(reps, most_reps)):
+        warm_up = round_number < 0
+        first = round_number % len(targets)
+        for name, work in measures(kinds, scale, rest):
             if round_number >= reps and is_settled(results, name):
                 continue
-            for target in targets:
+            for target in targets[first:] + targets[:first]:
                 label = "warm-up" if warm_up else f"round {round_number + 1}"
                 print(f"{label}: {name} on {target.name}", file=sys.stderr, flush=True)
                 try:
@@ -203,6 +212,7 @@ def main() -> int:
     busy = (busy_after - busy_before) / (all_after - all_before)
     print(render(results, ROWS))
     print(f"\n{python_build.told()}")
+    print(f"pykbroker is {'compiled' if IS_COMPILED else 'plain Python'}, as `pykbroker version` reports.")
     print(f"scale {arguments.scale}, machine {busy:.0%} busy (all its work). ", end="")
     print("Ratios marked (less) are better when small.")
     if arguments.json:

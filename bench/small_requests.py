@@ -18,6 +18,7 @@ from peers import Target
 from procfs import CpuMeter
 
 from pykbroker_conformance.harness import rawwire
+from wire.errors import ErrorCode
 
 CONNECTIONS, IN_FLIGHT = 50, 64
 
@@ -104,10 +105,15 @@ def connects(target: Target, count: int) -> Figures:
 
 
 def _check_produce(target: Target, frame: bytes) -> None:
-    """The measured request is one that the broker accepts."""
+    """Check that the broker accepts the measured request. Kafka lists a new partition before its leader is ready."""
+    deadline = time.monotonic() + 30
     with closing(rawwire.connect(target.bootstrap, 30)) as sock:
-        sock.sendall(frame)
-        error = rawwire.produce_error(rawwire.read_frame(sock))
+        while True:
+            sock.sendall(frame)
+            error = rawwire.produce_error(rawwire.read_frame(sock))
+            if error != ErrorCode.NOT_LEADER_OR_FOLLOWER or time.monotonic() > deadline:
+                break
+            time.sleep(0.05)
     assert error == 0, f"Produce answers error {error}"
 
 
