@@ -17,6 +17,7 @@ import trio
 from pykbroker.api.bound_apis import Around
 from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.config.dynamic import in_force
+from pykbroker.config.loading import security_warnings
 from pykbroker.core.cluster import cordoned
 from pykbroker.core.cluster.image import NO_CONTROLLER, BrokerImage, ClusterImage
 from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC
@@ -417,6 +418,8 @@ class Broker:
             self.config, problems = in_force(self.static_config, mine, everyones)
             for problem in problems:
                 logger.error("a stored setting is ignored, because it cannot be used: %s", problem)
+            for warning in security_warnings(self.config, {**everyones, **mine}):
+                logger.warning("The dynamic setting %s", warning)
             self.replicas.reconfigure(self.config)
             self.fetches.reconfigure(self.config)
             self.ports.reconfigure(self.config)

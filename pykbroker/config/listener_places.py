@@ -54,6 +54,8 @@ def names_in(values: Mapping[str, str]) -> set[str]:
     found = re.findall(r"([^\s,]+)://", addresses)
     found += re.findall(r"([^\s,:]+):", values.get("listener.security.protocol.map", ""))
     found += re.findall(r"[^\s,]+", values.get("controller.listener.names", "CONTROLLER"))
+    if values.get("pykbroker.metrics.listen", "").startswith("SSL://"):
+        found.append("metrics")
     return {*map(str.upper, found)}
 
 

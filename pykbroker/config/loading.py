@@ -25,7 +25,7 @@ from pykbroker.config.given import by_kafkas_names, is_provided, value_of
 from pykbroker.config.listeners import ListenerAddress, parse_listeners, parse_protocol_map, protocol_of
 from pykbroker.config.paths import DataPaths
 from pykbroker.config.refused_settings import refuse, refuse_protection, served_listeners
-from pykbroker.config.start_notes import Notes, collect, unasked
+from pykbroker.config.start_notes import Notes, collect
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.addresses import split_address
 from pykbroker.text.words import list_of
@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 
 MOUNTED_FILES = "/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"
 """Where the images of Apache and Bitnami find a file without being told. With the latter no variables count."""
+_JVM_SUFFIXES = ("_OPTS", "_OPTIONS", "EXTRA_ARGS")
+_SECURITY_WORDS = ("ssl.", "sasl.", "listener.name")
 _ALIASES = (("broker.id", "node.id"), ("log.dirs", "log.dir"))
 
 
@@ -78,10 +80,14 @@ def load(
     Raises: ConfigError, StartError.
     """
     options = options or Options()
+    warnings: list[str] = []
     if file is None and environ is not None:
         file = next(filter(files.is_file, MOUNTED_FILES), None)
         if file == MOUNTED_FILES[-1]:
-            environ = {}
+            kept = {name: value for name, value in environ.items() if name.endswith(_JVM_SUFFIXES)}
+            if dropped := sorted(name for name in environ if name.startswith("KAFKA_") and name not in kept):
+                warnings.append(f"Ignoring {', '.join(dropped)}, as Bitnami's image does when {file} exists")
+            environ = kept
     fallbacks, from_environ, skipped = environ_layers(environ or {}, files)
     layers = [fallbacks, file_layer(file, files), from_environ, sets_layer(sets), options_layer(options)]
     merged = merge(layers)
@@ -101,12 +107,15 @@ def load(
         config = checked(values, merged.origins)
         controllers = controller_listeners_of(config)
         notes = collect(values, merged.origins, skipped, [each.name for each in controllers])
-        warnings = (
-            *notes.warnings,
-            *unasked(values, merged.origins, (*listeners_of(config), *controllers)),
-            *missing_authorizer_warnings(values),
-        )
-        notes = notes._replace(lines=(*notes.lines, *overruled(layers)), warnings=warnings)
+        warnings += [*notes.warnings, *missing_authorizer_warnings(values)]
+        if options.listen is not None:
+            warnings += check_replaced_listeners(merge(layers[:-1]), options.listen, config)
+        warnings += security_warnings(config, values, merged.origins)
+        if environ and has_jvm_properties(environ):
+            from pykbroker.config.jvm_security import check_jvm_options
+
+            warnings += check_jvm_options(config, environ, files)
+        notes = notes._replace(lines=(*notes.lines, *overruled(layers)), warnings=tuple(warnings))
         return LoadedSettings(config, paths_of(config, options), notes, merged.origins)
 
 
@@ -135,7 +144,7 @@ def environ_layers(
 
     Raises: ConfigError, StartError.
     """
-    if not any(name.startswith("KAFKA_") for name in environ):
+    if not any(name.startswith("KAFKA_") for name in environ) and not has_jvm_properties(environ):
         return Layer({}, {}), Layer({}, {}), []
     from pykbroker.config import image_variables  # only who has variables pays for it
     from pykbroker.config.environ import server_properties
@@ -153,6 +162,10 @@ def environ_layers(
     for line in in_jaas_file:
         del found.values[line.name], found.origins[line.name]
     return written_layer([*fallbacks, *in_jaas_file]), found, skipped
+
+
+def has_jvm_properties(environ: Mapping[str, str]) -> bool:
+    return any(name.endswith(_JVM_SUFFIXES) and "-D" in environ[name] for name in environ)
 
 
 def written_layer(lines: Iterable[Line]) -> Layer:
@@ -255,6 +268,47 @@ def checked(values: Mapping[str, str], origins: Mapping[str, str]) -> BrokerConf
     config = BrokerConfig(values)
     check_together(config)
     return config
+
+
+def security_warnings(
+    config: BrokerConfig, values: Mapping[str, str], origins: Mapping[str, str] | None = None
+) -> list[str]:
+    """Return a warning for each of `values` that asks for security and has no effect. Raise ConfigError."""
+    if not any(word in name for name in values for word in _SECURITY_WORDS):
+        return []
+    from pykbroker.config.unenforced import unenforced_settings
+
+    return [each.message((origins or {}).get(each.setting)) for each in unenforced_settings(config, values)]
+
+
+def check_replaced_listeners(earlier: Layer, listen: str, config: BrokerConfig) -> list[str]:
+    """Return a warning if --listen replaces listeners that are secured or that bind the controller to one address.
+
+    Raises:
+        ConfigError: All client listeners were secured, and --listen names no protocol, so it would remove their security.
+    """
+    text, name = earlier.values.get("listeners", ""), listener_of(listen).name
+    try:
+        replaced = parse_listeners("listeners", text) if text else ()
+    except ConfigError:  # It is not used, so it need not be valid.
+        return []
+    controllers, protocols = (
+        controller_names(config),
+        {each.name: controller_protocol(config, each.name) for each in replaced},
+    )
+    clients = [each.name for each in replaced if each.name not in controllers]
+    secured = [each for each in clients if protocols[each] != "PLAINTEXT"]
+    given = f"listeners={text} (from {earlier.origins.get('listeners')})"
+    if (
+        secured
+        and secured == clients
+        and "://" not in listen
+        and controller_protocol(config, name) == "PLAINTEXT"
+    ):
+        fix = f"it would replace {given} with a PLAINTEXT listener; give {secured[0]}://{listen}, or {name}://{listen}"
+        raise ConfigError("--listen", listen, f"{fix} to run without security")
+    is_bound = any(each.name in controllers and each.host not in ("", "0.0.0.0", "::") for each in replaced)
+    return [f"--listen {listen} replaces {given}"] if is_bound or (secured and name not in secured) else []
 
 
 def check_one(name: str, value: str, origin: str | None, given: Container[str] = ()) -> None:

@@ -24,7 +24,10 @@ JAVA_OPTIONS = (
     "KAFKA_JMX_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
+    "EXTRA_ARGS",
     "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
 )
 """Variables with options of Java, of which the first is meant for this one."""
 MOUNTED = ("/opt/bitnami/kafka/config/kafka_jaas.conf", "/bitnami/kafka/config/kafka_jaas.conf")

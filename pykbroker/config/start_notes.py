@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.authorizer import CLASS, SUPER_USERS
@@ -13,8 +13,6 @@ from pykbroker.config.setting import REASONS
 
 if TYPE_CHECKING:
     from logging import Logger
-
-    from pykbroker.config.listeners import ListenerAddress
 
 JAAS = "sasl.jaas.config"
 
@@ -89,26 +87,6 @@ def collect(
     details = [f"setting {name} is ignored: {_why(name)}" for name in ignored]
     details += [f"{variable} is no setting and is skipped" for variable in skipped]
     return Notes(_summary(ignored), tuple(lines), tuple(unknown_names(values, origins)), tuple(details))
-
-
-def unasked(
-    values: Mapping[str, str], origins: Mapping[str, str], listeners: Iterable[ListenerAddress]
-) -> Iterator[str]:
-    """A warning where clients are to log in or to show certificates, and no listener asks for it. Kafka starts so, too."""
-    protocols = {listener.protocol for listener in listeners}
-    name = "sasl.enabled.mechanisms"
-    if values.get(name) and protocols and protocols.isdisjoint(("SASL_PLAINTEXT", "SASL_SSL")):
-        why = "no listener speaks SASL_PLAINTEXT or SASL_SSL"
-        yield f"{name}={values[name]} (from {origins.get(name)}) asks nobody to log in: {why}"
-    name = "ssl.client.auth"
-    if values.get(name, "none").strip() == "none" or "SSL" in protocols or not protocols:
-        return
-    why = "no listener speaks TLS"
-    if "SASL_SSL" in protocols:
-        if any(each.startswith("listener.name.") and each.endswith(f".{name}") for each in values):
-            return
-        why = f"with SASL_SSL only listener.name.LISTENER.{name} counts"
-    yield f"{name}={values[name]} (from {origins.get(name)}) asks nobody for a certificate: {why}"
 
 
 def unknown_names(

@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from pykbroker.config.file_view import HOST_FILES, FileView
-from pykbroker.config.jvm_options import JAAS_PROPERTY, system_properties
+from pykbroker.config.jvm_options import JAAS_PROPERTY, jaas_sections, system_properties
 from pykbroker.config.zoo_cfg import SUPPORTED, Property, normalized
 from pykbroker.errors import ConfigError
 from pykbroker.text.words import list_of, unquoted
@@ -132,14 +132,8 @@ def _jvm_properties(options: str, files: FileView) -> Iterator[tuple[str, str]]:
 
 def _configures_sasl_server(path: str, files: FileView) -> bool:
     """Return False only if the JAAS file is known to be for other programs, such as a broker that shares KAFKA_OPTS."""
-    from pykbroker.config.jaas import parse_sections
-    from wire.saved_text import text_of
-
-    try:
-        sections = parse_sections(text_of(files.read_bytes(path), "latin-1"))
-    except (OSError, ValueError):
-        return True
-    return any(name in sections for name in _SERVER_SECTIONS)
+    sections = jaas_sections(path, files)
+    return sections is None or any(name in sections for name in _SERVER_SECTIONS)
 
 
 def volume_data_dir(has_variables: bool) -> str | None:

@@ -12,17 +12,18 @@ that runs asyncio or Trio: what they ask for takes a millisecond or so, and neve
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Coroutine, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from pykbroker.broker import Broker as Server
 from pykbroker.config.given import name_of
-from pykbroker.config.loading import checked
+from pykbroker.config.loading import checked, security_warnings
 from pykbroker.config.paths import DataPaths, of_data_dir
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
-from pykbroker.program_log import NAMED_BROKER
+from pykbroker.program_log import NAMED_BROKER, get_logger
 from pykbroker.testing import contents
 from pykbroker.testing.clock import TestClock, VirtualClock
 from pykbroker.testing.connected import Connected
@@ -94,7 +95,12 @@ class Broker:
         self._protection = protection(sasl, tls, users)
         own = {"listeners": f"{self._protection.protocol}://{HOST}:{port}"} | self._protection.settings()
         self._settings = own | SETTINGS | given
-        checked(self._settings, {})
+        config = checked(self._settings, {})
+        if logging.getLogger(
+            "pykbroker"
+        ).propagate:  # Otherwise a command has logged these with their origins.
+            for warning in security_warnings(config, self._settings):
+                get_logger(__name__).warning("%s", warning)
         self._data_dir = data_dir
         self.requests = Requests()
         self.faults = Faults(self.requests)

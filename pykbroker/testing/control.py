@@ -41,6 +41,7 @@ from pykbroker.server.net.binding import why_not
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.further_brokers import FurtherBrokers
 from pykbroker.testing.routes import ROUTES, ROUTES_OF_BROKERS, WITH_NAME, ControlRequest
+from pykbroker.text.addresses import is_loopback
 from wire.schema import WireStruct
 
 logger = get_logger(__name__)
@@ -65,6 +66,16 @@ class Control:
             raise StartError(f"--control {port}: {why_not(error, port)}", ExitCode.UNAVAILABLE) from error
         self.port = self._port.number
         self.url = self._port.url
+        if not is_loopback(self._port.host) and any(
+            each.protocol != "PLAINTEXT" for each in broker.listeners
+        ):
+            logger.warning(
+                "The control port %s:%d has no authentication: any host that reaches it can read and write records,"
+                " regardless of the listeners' security; --control 127.0.0.1:%d restricts it to this machine",
+                self._port.host,
+                self.port,
+                self.port,
+            )
 
     def close(self) -> None:
         """Ends the brokers that were asked for here, too."""

@@ -13,12 +13,13 @@ import re
 import threading
 from collections.abc import Mapping
 
-from pykbroker.config.loading import checked
+from pykbroker.config.loading import checked, security_warnings
 from pykbroker.config.start_notes import unknown_names
 from pykbroker.machine.web_server import HttpRefusal
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import Broker
 from pykbroker.testing.given import settings_as_text
+from pykbroker.testing.logins import protection
 
 logger = get_logger(__name__)
 
@@ -54,7 +55,9 @@ class FurtherBrokers:
         if name is not None and not NAME.fullmatch(name):
             raise ValueError(f"name={name[:100]!r}: a letter, and then up to 199 letters, digits and . _ $ -")
         given = settings_as_text(settings)
-        checked(given, {})
+        listeners = {"listeners": f"{protection(sasl, tls, None).protocol}://:0"}
+        for warning in security_warnings(checked(listeners | given, {}), given):
+            logger.warning("%s", warning)
         unknown = unknown_names(given, outcome="")
         if unknown:
             raise ValueError("; ".join(unknown))

@@ -26,6 +26,13 @@ def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
+def is_loopback(host: str) -> bool:
+    """Return whether a host is certain to be this machine's loopback interface, without resolving it."""
+    return host.lower() in ("localhost", "::1") or (
+        host.startswith("127.") and host.replace(".", "").isdecimal()
+    )
+
+
 def host_and_port(address: tuple[str, int]) -> str:
     """The text of an address, which sockets of IPv6 tell with more parts."""
     return f"{bracketed(address[0])}:{address[1]}"

@@ -1,4 +1,4 @@
-"""The recipes of docs/security.md, run as they stand there, each with three clients."""
+"""Run the examples of docs/security.md as they are written, each with three clients."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from tests.broker.process import ENVIRON, Serve
 
 PAGE = Path(__file__).parents[2] / "docs" / "security.md"
 ADDRESS = "localhost:9092"
-RECIPES = re.findall(r"^## Recipe: (.*?)\n(.*?)(?=^## |\Z)", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+SECTIONS = re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+RECIPES = [(title, text) for title, text in SECTIONS if "```properties" in text]
+assert RECIPES
 
 
 def blocks(recipe: str, language: str) -> list[str]:
@@ -54,7 +56,7 @@ def test_recipe(tmp_path: Path, name: str, recipe: str, thorough: bool) -> None:
 
 
 def end_by_java(folder: Path, address: str) -> str:
-    """What Kafka's own tool says of the topic."""
+    """Return the topic's end offset according to Kafka's GetOffsetShell."""
     try:
         found = jars(ApacheKafka.artifact)
     except Unavailable as reason:

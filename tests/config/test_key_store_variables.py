@@ -112,7 +112,7 @@ def test_certificates_for_one_listener() -> None:
 
 @pytest.mark.parametrize(
     ("protocol", "why"),
-    [("PLAINTEXT", "no listener speaks TLS"), ("SASL_SSL", "only listener.name.LISTENER")],
+    [("PLAINTEXT", "no listener uses SSL"), ("SASL_SSL", "only listener.name.LISTENER")],
 )
 def test_certificates_that_nobody_asks_for_are_told(protocol: str, why: str) -> None:
     (warning,) = load(

@@ -587,5 +587,5 @@ def test_what_contains_a_name_that_decides_who_comes_in_is_not_passed_over(name:
 )
 def test_protection_that_no_listener_asks_for_is_told(setting: str, open_by: str) -> None:
     [warning] = load(sets=[setting, f"listeners={open_by}"]).notes.warnings
-    assert warning.startswith(f"{setting} (from --set) asks nobody")
+    assert warning.startswith(f"{setting.partition('=')[0]} (from --set) has no effect")
     assert load(sets=[setting, "listeners=SSL://:1,SASL_SSL://:2"]).notes.warnings == ()

@@ -20,7 +20,8 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterProcess, Lines, Plan
 from pykbroker.cli.cluster.view import LOOK_AGAIN_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
-from pykbroker.config.loading import listener_of
+from pykbroker.config.loading import Options, listener_of, load
+from pykbroker.config.metadata_exposure import EXPOSED, asks_for_security
 from pykbroker.errors import StartError
 from pykbroker.log.log_dir_owner import read_meta_properties
 from pykbroker.machine.announcing import reached_at, say, tell_ready
@@ -108,6 +109,7 @@ def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
 
 def brokers_of(plan: Plan, znodes: str, files: Files) -> list[ClusterProcess]:
     name, host, port, _ = listener_of(plan.listen)
+    scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
 
     def broker(number: int) -> ClusterProcess:
@@ -124,7 +126,7 @@ def brokers_of(plan: Plan, znodes: str, files: Files) -> list[ClusterProcess]:
             plan,
             f"broker {number}",
             f"{bracketed(host)}:{port + number if port else 0}",
-            lambda listen: ["serve", f"--listen={name}://{listen}", *own],
+            lambda listen: ["serve", f"--listen={scheme}{listen}", *own],
             number,
         )
 
@@ -163,6 +165,12 @@ class Processes:
                 )
                 await nursery.start(self._keep, self._registry)
                 told += f"; schema registry at http://{self._registry.listen}"
+            config = load(None, self._plan.environ(), self._plan.sets, Options(self._plan.listen)).config
+            if asks_for_security(config):
+                address = self._znodes.listen
+                logger.warning(
+                    "The metadata server at %s has no authentication: any local user %s", address, EXPOSED
+                )
             say(told)
             tell_ready(self._plan.ready_fd, bootstrap)
             if self._plan.kill_one:

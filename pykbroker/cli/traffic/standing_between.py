@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pykbroker.cli.options import Options, option
 from pykbroker.client.failure import Failed
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.addresses import host_and_port
+from pykbroker.text.addresses import host_and_port, is_loopback
 from wire.errors import WireError
 
 if TYPE_CHECKING:
@@ -60,6 +60,11 @@ def running_tap(options: Between, audience: Audience, room: Room | None = None) 
         say_of_tap(
             f"clients of {host_and_port((own[0], tap.port))} reach {host_and_port(broker)}; Ctrl-C ends it"
         )
+        if options.upstream_config is not None and not is_loopback(own[0]):
+            say_of_tap(
+                f"warning: any host that reaches {host_and_port((own[0], tap.port))} connects without TLS or"
+                f" authentication, and uses the credentials in {options.upstream_config}"
+            )
         try:
             connect(*broker).close()
         except (OSError, StartError, WireError) as error:  # it may come later
