@@ -40,6 +40,12 @@ class StackBroker(Broker):
         self._network = network
         super().__init__(settings, name=name or None)
 
+    @property
+    def client_address(self) -> str:
+        """HOST:PORT of the first listener. With TLS the host is "localhost", which test certificates usually name."""
+        first = self.listeners[0]
+        return f"{'localhost' if first.protocol.endswith('SSL') else HOST}:{first.port}"
+
     def add_scram_credential(self, credential: ScramCredential) -> None:
         self._ask(self._lives.ask, _store_credential, credential)
 
@@ -120,7 +126,7 @@ class Stack:
             self._cleanup = self._cleanup.pop_all()
         first = spec.clusters[0].brokers if spec.clusters else []
         exported = [each for each in first if each.is_published] or first
-        self.bootstrap_servers = ",".join(self.brokers[each.name].bootstrap_servers for each in exported)
+        self.bootstrap_servers = ",".join(self.brokers[each.name].client_address for each in exported)
 
     def _listen(self, service: str, port: int) -> ListeningSocket:
         try:

@@ -150,6 +150,7 @@ def test_inter_broker_tls_verifies_the_service_name(load: Load, certified_name: 
     if certified_name == "a":
         with running(services) as stack:
             assert [each.protocol for each in stack.brokers["a"].listeners] == ["SSL"]
+            assert stack.bootstrap_servers.startswith("localhost:")
     else:
         with pytest.raises(
             StartError, match=r"^b: cannot use the inter-broker listener of broker 1002.*certificate"
