@@ -38,7 +38,6 @@ SKIPPED = {
     # The images' own scripts
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_SKIP_KRAFT_STORAGE_INIT",
-    "KAFKA_INITIAL_CONTROLLERS",
     "KAFKA_BASE_DIR",
     "KAFKA_CONF_DIR",
     "KAFKA_CONF_FILE",

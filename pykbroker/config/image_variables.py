@@ -4,6 +4,7 @@
 |---|---|---|
 | CLUSTER_ID, KAFKA_CLUSTER_ID, KAFKA_KRAFT_CLUSTER_ID | all (KRaft) | pykbroker.cluster.id |
 | KAFKA_ADVERTISED_HOST_NAME, KAFKA_ADVERTISED_PORT, KAFKA_PORT | wurstmeister | advertised.listeners and listeners |
+| KAFKA_INITIAL_CONTROLLERS | Bitnami | controller.quorum.voters, unless a variable sets that directly |
 | KAFKA_CREATE_TOPICS | wurstmeister | pykbroker.create.topics |
 | KAFKA_ADVERTISED_LISTENERS without KAFKA_LISTENERS | apache/kafka, Confluent | listeners, with the same names and ports |
 | neither of these two, in a container | Bitnami | listeners: port 9092 on all of the container's interfaces |
@@ -25,9 +26,11 @@ from pykbroker.errors import ConfigError
 from pykbroker.text.words import unquoted
 
 CLUSTER_IDS = ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID")
+INITIAL_CONTROLLERS = ("KAFKA_INITIAL_CONTROLLERS", "KAFKA_CFG_INITIAL_CONTROLLERS")
 
 VARIABLES = {
     *CLUSTER_IDS,
+    *INITIAL_CONTROLLERS,
     "KAFKA_BROKER_ID_COMMAND",
     "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND",
     "KAFKA_NODE_ID_COMMAND",
@@ -90,6 +93,9 @@ def derived_settings(variables: Mapping[str, str]) -> list[Line]:
                 fix = f"{topic!r} is not NAME:PARTITIONS:REPLICAS, such as orders:3:1"
                 raise ConfigError("KAFKA_CREATE_TOPICS", ",".join(topics), fix)
         lines.append(meant("pykbroker.create.topics", ",".join(topics), "KAFKA_CREATE_TOPICS"))
+    lines += [
+        meant("controller.quorum.voters", value(name), name) for name in INITIAL_CONTROLLERS if value(name)
+    ]
     lines += [meant("pykbroker.cluster.id", value(name), name) for name in CLUSTER_IDS if value(name)]
     return lines
 

@@ -356,6 +356,10 @@ def check_together(config: BrokerConfig) -> None:
         value = config.integer_or_none(name)
         if value is not None and value < 1 and value != -1:
             raise ConfigError(name, value, "too small; give 1 or more, or -1 for no bound")
+        if (
+            value is not None
+        ):  # as in Kafka, the settings with coarser units are then overridden, and not checked
+            break
     _check_order(config, "group.min.session.timeout.ms", "group.max.session.timeout.ms")
     _check_order(config, "log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")
     per_thread = config.integer("log.cleaner.dedupe.buffer.size") // max(

@@ -138,3 +138,9 @@ def test_the_id_of_a_new_cluster(variable: str) -> None:
     assert given(KAFKA_NUM_PARTITIONS="3", **{variable: "4L6g"})["pykbroker.cluster.id"] == "4L6g"
     with pytest.raises(ConfigError, match=f"letters.*{variable}"):
         given(KAFKA_NUM_PARTITIONS="3", **{variable: "a b"})
+
+
+def test_initial_controllers_are_the_voters_unless_those_are_given() -> None:
+    initial = {"KAFKA_INITIAL_CONTROLLERS": "0@kafka-0:9093:MvDxzVmcRsaTz33bUuRU6A"}
+    assert given(**initial)["controller.quorum.voters"] == initial["KAFKA_INITIAL_CONTROLLERS"]
+    assert given(**initial, KAFKA_CFG_CONTROLLER_QUORUM_VOTERS="1@a:1")["controller.quorum.voters"] == "1@a:1"

@@ -225,6 +225,13 @@ def test_super_users_without_an_authorizer_have_all_rights_as_everybody_has() ->
     assert found.notes.lines == ("everybody may do what super.users may: there is no authorizer.class.name",)
 
 
+def test_only_the_effective_retention_time_is_checked() -> None:
+    assert (
+        loaded("log.retention.hours=0", "log.retention.minutes=10").config.integer("log.retention.minutes")
+        == 10
+    )
+
+
 def test_deny_by_default_without_an_authorizer_starts_with_a_warning() -> None:
     found = loaded("allow.everyone.if.no.acl.found=false")
     assert authorizer_of(found.config) is None
