@@ -74,7 +74,8 @@ class Broker:
     wrong, as `broker.faults.on(api="Produce", nth=3).fail("NOT_LEADER_OR_FOLLOWER")`.
     """
 
-    _network: Network | None = None  # a subclass may restrict it
+    _network: Network | None = None  # a subclass may replace these two
+    _memory_paths = IN_MEMORY
 
     def __init__(
         self,
@@ -117,7 +118,7 @@ class Broker:
             time, self._ask, lambda seconds: self._connected.postpone(self._server, seconds)
         )
         files = MemoryDisk(now_ms=time.now_ms) if self._data_dir is None else DiskFiles()
-        paths = IN_MEMORY if self._data_dir is None else of_data_dir(self._data_dir)
+        paths = self._memory_paths if self._data_dir is None else of_data_dir(self._data_dir)
         around = self.faults.around, self._last_test.around, self._connected.around
         self._lives = Lives(self._settings, paths, files, time, *around, network=self._network)
         self.faults.attach(self._lives, self._ask)

@@ -102,6 +102,7 @@ class _Loader:
     def __init__(self, project: Project) -> None:
         self._project = project
         self._files_read = 0
+        self._including: list[str] = []
 
     def _read(self, path: str, named_by: str) -> list[Tree]:
         self._count(path)
@@ -144,7 +145,11 @@ class _Loader:
             own_folder, variables, [_absolute(each, folder) for each in as_list(entry.get("env_file"))]
         )
         for path in paths:
+            if path in self._including:
+                raise ValueError(f"{path} forms a cycle")
+            self._including.append(path)
             self.add(path, "include", own_folder, own)
+            self._including.pop()
 
     def _service(
         self, path: str, document: Tree, name: str, folder: str, variables: Mapping[str, str]

@@ -28,6 +28,12 @@ PROPERTIES_FILES = (
     "/etc/kafka/docker/server.properties",
 )
 """Where the images read a mounted server.properties."""
+LOG_DIRS = {
+    "bitnami": "/bitnami/kafka/data",
+    "bitnamilegacy": "/bitnami/kafka/data",
+    "confluentinc": "/var/lib/kafka/data",
+}
+"""The publishers whose images have another default than Kafka."""
 WORKING_DIRECTORIES = ("", "/opt/kafka/", "/kafka/")
 UNPREFIXED = {
     "ADVERTISED_HOST": "KAFKA_ADVERTISED_HOST_NAME",
@@ -94,6 +100,9 @@ def read_kafka(service: Service, command: StartCommand, sets: Sequence[str]) -> 
     sets_acls = "true" in [environ.pop(name).lower() for name in [*environ] if setting_name(name) == SET_ACL]
     loaded = load(None if file in MOUNTED_FILES else file, environ, [*command.overrides, *sets], files=files)
     settings = _with_host_paths(loaded, files)
+    given_dirs = list_of(loaded.config.raw("log.dirs") or loaded.config.raw("log.dir") or "")
+    log_dirs = given_dirs or [LOG_DIRS.get(split_image(service.image)[0], "/tmp/kafka-logs")]
+    settings["log.dirs"] = ",".join(map(files.real_path, log_dirs))
     reject_remote_urls(settings)
     if command.topics:
         topics = [*list_of(settings.get("pykbroker.create.topics", "")), *command.topics]

@@ -14,7 +14,7 @@ from pykbroker.config.start_notes import Notes
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST
-from pykbroker.testing.compose import images, zookeeper
+from pykbroker.testing.compose import images
 from pykbroker.testing.compose.clusters import (
     ZOOKEEPER_CONNECT,
     ZOOKEEPER_PORT,
@@ -26,6 +26,7 @@ from pykbroker.testing.compose.kafka import BrokerService, read_kafka
 from pykbroker.testing.compose.redpanda import read_redpanda
 from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.start_command import StartCommand, interpret
+from pykbroker.testing.compose.zookeeper import read_zookeeper
 from pykbroker.testing.stack.spec import (
     INTERNAL_REPLICATION,
     MAX_REPLICAS,
@@ -101,8 +102,9 @@ class Plan:
         stores: dict[str, StoreSpec] = {}
         for service, command in zookeepers:
             with errors_of_service(service.name):
-                ports = self._zookeeper_ports(service, command)
-            stores.setdefault(groups.root(service.name), StoreSpec()).ports[service.name] = ports
+                self._add_zookeeper(
+                    service, command, stores.setdefault(groups.root(service.name), StoreSpec())
+                )
         self.spec.stores += stores.values()
         specs = {
             id(each): self._add_cluster(each, stores[groups.root(each.ensemble)] if each.ensemble else None)
@@ -180,17 +182,20 @@ class Plan:
         self._open_ports |= {(service.name, port) for port in ports}
         return chosen
 
-    def _zookeeper_ports(self, service: Service, command: StartCommand) -> list[int]:
-        if (key := zookeeper.security_key(service, command)) is not None:
+    def _add_zookeeper(self, service: Service, command: StartCommand, store: StoreSpec) -> None:
+        server = read_zookeeper(service, command)
+        store.ports[service.name] = []
+        if server.security_key is not None:
             if service.ports:
                 logger.warning(
                     "%s: its ports stay closed, because pykbroker cannot enforce %s there; only the brokers can use it",
                     service.name,
-                    key,
+                    server.security_key,
                 )
-            return []
-        port = self._host_port(service, zookeeper.client_port(service, command))
-        return [] if port is None else [port]
+        elif (port := self._host_port(service, server.client_port)) is not None:
+            store.ports[service.name] = [port]
+            if (words := server.four_letter_words) is not None:
+                store.four_letter_words = words & (store.four_letter_words or words)
 
     def _embedded_zookeeper_port(self, node: BrokerService) -> int | None:
         """Some images run ZooKeeper in the broker's container."""

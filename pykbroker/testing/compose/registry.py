@@ -24,7 +24,7 @@ BITNAMI_SERVERS = "SCHEMA_REGISTRY_KAFKA_BROKERS"
 
 
 def read_registry(service: Service, command: StartCommand) -> RegistrySettings:
-    """Raises: StartError."""
+    """Read the service's variables and mounted files. Raises: StartError."""
     variables = dict(service.environment)
     if BITNAMI_SERVERS in variables:
         variables.setdefault(SERVERS, variables.pop(BITNAMI_SERVERS))

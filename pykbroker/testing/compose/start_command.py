@@ -94,7 +94,7 @@ class StartCommand:
     unsupported: str | None = None
 
     def require_supported(self, service: Service) -> None:
-        """Raises: StartError."""
+        """Reject a command that was not understood or starts no server. Raises: StartError."""
         if self.unsupported is not None or not self.starts_server:
             key = service.command_key
             raise StartError(
@@ -270,7 +270,7 @@ class _Interpreter:
 
 
 def _known(words: Sequence[str]) -> Sequence[str]:
-    """Raises: ValueError if a word depends on the output of a command."""
+    """Return the words, or raise ValueError if one depends on the output of a command."""
     if any(UNKNOWN in word for word in words):
         raise ValueError(
             f"pykbroker executes nothing, and `{words[0].strip(UNKNOWN)}` depends on the output of a command"

@@ -2,47 +2,43 @@
 
 from __future__ import annotations
 
-import re
+from typing import NamedTuple
 
-from pykbroker.testing.compose.clusters import ZOOKEEPER_PORT
+from pykbroker.config import zoo_cfg, zookeeper_variables
+from pykbroker.testing.compose.kafka import WORKING_DIRECTORIES
 from pykbroker.testing.compose.service import Service
 from pykbroker.testing.compose.start_command import StartCommand
 
-PORT_VARIABLES = ("ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER", "ZOO_PORT")
-CONFIG_FILES = (
-    "/conf/zoo.cfg",
-    "/etc/kafka/zookeeper.properties",
-    "/opt/bitnami/zookeeper/conf/zoo.cfg",
-    "/opt/kafka/config/zookeeper.properties",
-)
-SECURITY_WORDS = re.compile(r"auth|sasl|ssl|tls|secure|keystore|jaas|server_users", re.IGNORECASE)
-DISABLED = ("", "false", "no", "0")
+
+class ZooKeeperService(NamedTuple):
+    """What matters of a ZooKeeper server when one in-memory store replaces its ensemble.
+
+    Attributes:
+        security_key: A variable or property that asks for authentication or TLS, if there is one.
+        four_letter_words: The allowed commands; None allows all.
+    """
+
+    security_key: str | None = None
+    client_port: int = zoo_cfg.DEFAULT_CLIENT_PORT
+    four_letter_words: frozenset[str] | None = None
 
 
-def _config_lines(service: Service, command: StartCommand) -> list[tuple[str, str]]:
-    files = filter(service.files.is_file, (command.properties or "", *CONFIG_FILES))
-    lines = [line for file in files for line in service.files.read_text(file, "volumes").splitlines()]
-    pairs = (
-        line.partition("=") for line in [*lines, *command.overrides] if not line.lstrip().startswith("#")
-    )
-    return [(name.strip(), value.strip()) for name, _, value in pairs]
-
-
-def client_port(service: Service, command: StartCommand) -> int:
-    """Return the container port for clients."""
-    values = [value for name, value in _config_lines(service, command) if name == "clientPort"]
-    values += [service.environment.get(name, "") for name in PORT_VARIABLES]
-    return next((int(value) for value in values if value.isdecimal() and len(value) <= 5), ZOOKEEPER_PORT)
-
-
-def security_key(service: Service, command: StartCommand) -> str | None:
-    """Return a variable or property that asks for authentication or TLS, if there is one."""
-    for name, value in [*service.environment.items(), *_config_lines(service, command)]:
-        is_options = name.endswith(("OPTS", "FLAGS", "OPTIONS", "CFG_EXTRA")) and "JMX" not in name
-        if (
-            value.lower() not in DISABLED
-            and "JMX" not in name
-            and SECURITY_WORDS.search(value if is_options else name)
-        ):
-            return name
-    return None
+def read_zookeeper(service: Service, command: StartCommand) -> ZooKeeperService:
+    """Read the service's variables and mounted files. Raises: StartError."""
+    files = service.files
+    properties = zookeeper_variables.environment_properties(service.environment, files)
+    named = [folder + command.properties for folder in WORKING_DIRECTORIES] if command.properties else []
+    for path in filter(files.is_file, (*zookeeper_variables.MOUNTED_FILES, *named)):
+        properties = zoo_cfg.merge_properties(properties, zoo_cfg.read_properties(path, "volumes", files))
+    for name, each in properties.items():
+        if zoo_cfg.asks_for_security(name, each.value):
+            return ZooKeeperService(security_key=each.source or name)
+    # Who votes does not matter here, so observers and groups need no support.
+    relevant = {
+        name: each._replace(value=each.value.replace(":observer", ""))
+        for name, each in properties.items()
+        if name in zoo_cfg.SUPPORTED or name.startswith("server.")
+    }
+    config = zoo_cfg.parse_zoo_cfg(relevant, files)
+    _, port = zoo_cfg.client_address(config, config.server_id if config.server_id in config.servers else None)
+    return ZooKeeperService(None, port or zoo_cfg.DEFAULT_CLIENT_PORT, config.four_letter_words)

@@ -24,6 +24,7 @@ from pykbroker.testing.stack.spec import (
     StoreSpec,
     errors_of_service,
 )
+from pykbroker.text.words import list_of
 
 if TYPE_CHECKING:
     from pykbroker.broker import Broker as Server
@@ -38,6 +39,10 @@ class StackBroker(Broker):
 
     def __init__(self, name: str, settings: Mapping[str, str], network: LoopbackNetwork) -> None:
         self._network = network
+        if log_dirs := list_of(
+            settings.get("log.dirs", "")
+        ):  # DescribeLogDirs reports them; they exist only in memory
+            self._memory_paths = self._memory_paths._replace(log_dirs=tuple(log_dirs))
         super().__init__(settings, name=name or None)
 
     @property
@@ -141,7 +146,8 @@ class Stack:
         from pykbroker.testing.stack.store import MetadataStore  # a single broker does not need it
 
         store = MetadataStore(
-            [self._listen(name, port) for name, ports in spec.ports.items() for port in ports]
+            [self._listen(name, port) for name, ports in spec.ports.items() for port in ports],
+            spec.four_letter_words,
         )
         self._cleanup.callback(store.stop)
         return store

@@ -46,9 +46,15 @@ class BrokerSpec:
 
 @dataclass
 class StoreSpec:
-    """An in-memory metadata store. `ports` maps ZooKeeper services to the ports at which ZooKeeper clients reach it."""
+    """An in-memory metadata store.
+
+    Attributes:
+        ports: For each ZooKeeper service, the ports at which ZooKeeper clients reach the store.
+        four_letter_words: The commands that these ports allow; None allows all.
+    """
 
     ports: dict[str, list[int]] = field(default_factory=dict)
+    four_letter_words: frozenset[str] | None = None
 
 
 @dataclass

@@ -45,7 +45,8 @@ class InProcessListener(trio.abc.Listener[trio.abc.Stream]):
 class MetadataStore:
     """A ZooKeeper server in a thread, until `stop`. It also accepts clients at `ports`."""
 
-    def __init__(self, ports: Sequence[ListeningSocket]) -> None:
+    def __init__(self, ports: Sequence[ListeningSocket], four_letter_words: frozenset[str] | None) -> None:
+        self._limits = Limits(max_connections_per_ip=0, four_letter_words=four_letter_words)
         self._clock = VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None)
         world = World(self._clock, MemoryDisk(now_ms=self._clock.now_ms), SocketNetwork(), InlineThreads())
         self._database = open_database(IN_MEMORY.store_dir, world, "background")
@@ -57,7 +58,7 @@ class MetadataStore:
     async def _serve(self, ready: Callable[[], None]) -> None:
         self._token = trio.lowlevel.current_trio_token()
         secret = self._database.storage.secret(self._clock.random_bytes)
-        server = Server(self._database, secret, limits=Limits(max_connections_per_ip=0))
+        server = Server(self._database, secret, limits=self._limits)
         with self._scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._database.run)

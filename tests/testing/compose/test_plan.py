@@ -23,6 +23,7 @@ from pykbroker.testing.stack.network import LoopbackNetwork
 from pykbroker.testing.stack.running import Stack
 from tests.testing.compose.conftest import Load
 from tests.testing.test_run import free_port
+from wire.messages.describe_log_dirs import DescribeLogDirsRequest
 from wire.messages.metadata import MetadataRequest
 
 
@@ -101,6 +102,9 @@ def test_zookeeper_cluster_with_a_registry(load: Load) -> None:
         brokers = advertised(f"127.0.0.1:{second}")
         assert (sorted(brokers), brokers[1001]) == ([1001, 1002], f"localhost:{first}")
         assert ("orders" in stack.brokers["b"].topics, [*stack.registry_urls]) == (True, ["registry"])
+        with Cluster.reach(stack.bootstrap_servers, None) as cluster:
+            response = cluster.ask(DescribeLogDirsRequest(topics=None))
+        assert [each.log_dir for each in response.results] == ["/var/lib/kafka/data"]
         assert all("127.0.0.1:" in address for _, address in stack.addresses)
         with socket.create_connection(
             ("127.0.0.1", int(dict(stack.addresses)["zookeeper"].split(":")[1]))
@@ -189,6 +193,14 @@ def test_redpanda_with_sasl_and_its_registry(load: Load) -> None:
         connection.request("GET", "/subjects")
         assert connection.getresponse().status == 200
         connection.close()
+
+
+def test_zookeeper_port_and_whitelist_come_from_its_variables(load: Load) -> None:
+    variables = "{ZOO_SERVERS: 'server.1=zk:2888:3888;2182', ZOO_4LW_COMMANDS_WHITELIST: ruok}"
+    (store,) = plan_of(
+        load(f"\nzk: {{image: zookeeper, ports: ['1:2181', '2:2182'], environment: {variables}}}")
+    ).spec.stores
+    assert (store.ports, store.four_letter_words) == ({"zk": [2]}, {"ruok", "srvr"})
 
 
 def test_secured_zookeeper_gets_no_port(load: Load) -> None:
