@@ -73,8 +73,8 @@ class History(Protocol):
         """The zxid of the last transaction, or the start of the current epoch if that has none."""
 
     @property
-    def digest(self) -> int:
-        """The digest of the tree at `last_zxid`."""
+    def checksum(self) -> int:
+        """The digest of the tree at `last_zxid` (digest.py)."""
 
     def proposals(self, first: int) -> Iterable[bytes]:
         """Return the encoded transactions from `zxids[first]` on."""
@@ -132,7 +132,7 @@ class Leader:
         self._flushed_zxid = 0
         self._provisional = {self._server_id} if history.is_provisional else set()
         self._last_join_zxid = 0  # The last zxid before the latest follower was synchronized.
-        self._committed_digest = history.digest
+        self._committed_digest = history.checksum
         self._uncommitted_digests: deque[int] = deque()
         self._ping_id = 0
         self._pending_syncs: deque[PendingSync] = deque()
@@ -324,7 +324,7 @@ class Leader:
     def propose(self, zxid: int, raw: bytes) -> list[Effect]:
         """Propose a transaction that the leader has just applied and appended to its log."""
         self.last_zxid = zxid
-        self._uncommitted_digests.append(self._history.digest)
+        self._uncommitted_digests.append(self._history.checksum)
         effects = self._forward(pack(Packet(PacketType.PROPOSAL, zxid, raw)))
         if zxid & COUNTER_MASK >= LAST_COUNTER:
             effects.append(Resign(f"epoch {self.epoch} has run out of zxids"))
@@ -401,7 +401,7 @@ class Leader:
         """Ping all synchronized followers. They only echo the zxid field, so it can number the pings."""
         self._ping_id += 1
         ping = Packet(PacketType.PING, self._ping_id)
-        data = pack(ping.with_attribute(packets.DIGEST, f"{self._history.digest:x}"))
+        data = pack(ping.with_attribute(packets.DIGEST, f"{self._history.checksum:x}"))
         return [Send(data, learner) for learner in self.learners if learner.has_adopted_epoch]
 
     # -- timeouts

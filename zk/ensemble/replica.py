@@ -126,7 +126,7 @@ class Replica:
         return self.database.tree.zxid
 
     @property
-    def digest(self) -> int:
+    def checksum(self) -> int:
         return self._nodes.digest
 
     def cache(self, zxid: int, raw: bytes) -> None:

@@ -353,13 +353,13 @@ class Term:
 
     def _verify_digest(self, expected: int) -> None:
         replica = self._replica
-        if replica.digest != expected:
+        if replica.checksum != expected:
             replica.needs_snapshot = True
             self._log.error(
                 "The metadata has diverged from %s at zxid 0x%x (digest %x, expected %x); replacing it with a snapshot",
                 self._config.name_of(self._leader_id),
                 replica.last_zxid,
-                replica.digest,
+                replica.checksum,
                 expected,
             )
             raise ProtocolError("the digests of the metadata differ")

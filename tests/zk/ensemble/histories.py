@@ -93,7 +93,7 @@ class History:
         assert all(each.replica.database.tree.nodes == nodes for each in others), (
             "the servers have different trees"
         )
-        assert first.replica.digest == DigestedNodes(nodes).digest, "the incremental digest is wrong"
+        assert first.replica.checksum == DigestedNodes(nodes).digest, "the incremental digest is wrong"
         assert self.acknowledged <= first.paths, "an acknowledged write is lost"
         assert self._seen <= first.paths, "a write that a client has read is lost"
 

@@ -180,7 +180,7 @@ async def test_follower_that_diverges_while_it_serves_gets_a_snapshot(ensemble: 
 
 def test_digest_follows_every_kind_of_change() -> None:
     replica = replica_on(MemoryDisk())
-    digests = [replica.digest]
+    digests = [replica.checksum]
     for operation in (
         Create("/a", b"x"),
         Create("/a/b"),
@@ -189,8 +189,8 @@ def test_digest_follows_every_kind_of_change() -> None:
         Delete("/a/b"),
     ):
         replica.database.submit(operation, 1)
-        assert replica.digest == DigestedNodes(replica.database.tree.nodes).digest
-        digests.append(replica.digest)
+        assert replica.checksum == DigestedNodes(replica.database.tree.nodes).digest
+        digests.append(replica.checksum)
     assert len(set(digests)) == len(digests)
     node = replica.database.tree.nodes["/a"]
     for field, value in {"data": b"z", "acl": (), "version": 7, "ephemeral_owner": 1, "mzxid": 99}.items():
