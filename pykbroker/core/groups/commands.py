@@ -1,9 +1,10 @@
-"""What a group coordinator is asked, and what it answers: plain values, blind to API versions.
+"""Commands and results of the group coordinator, independent of API versions.
 
-A handler turns a request into one of these and a result into a response. `answered_with` tells the type of the result. Where
-a version changes the meaning, the command has a field that says so. Times are milliseconds. Timer commands, which the
-machine gives to itself, stand at the end. What is asked of one of the newer types of groups stands in the folder of that
-type. All are named tuples: a start of the broker makes these classes, and a dataclass takes six times as long to make.
+A handler converts a request to a command, and the result to a response. Where an API version changes the meaning, the
+command has a field for it. The commands of consumer, share and streams groups are in the package of each type.
+
+These are named tuples because the broker creates the classes at startup, and a dataclass takes six times as long to
+create.
 """
 
 from __future__ import annotations
@@ -22,17 +23,20 @@ NO_TIMESTAMP = -1
 
 
 class JoinProtocol(NamedTuple):
-    """One way to work that a member offers: an assignor's name and that assignor's own data (opaque)."""
+    """A protocol that a member supports: the name of an assignor and its opaque metadata."""
 
     name: str
     metadata: bytes
 
 
 class Join(NamedTuple):
-    """JoinGroup. member_id "" asks for a new one, made from `fresh_uuid` (36 characters; randomness is passed in).
+    """A JoinGroup request.
 
-    instance_id: group.instance.id of a static member (KIP-345), or None. requires_known_id: v4+, a new dynamic member first
-    gets its id and MEMBER_ID_REQUIRED (KIP-394). skips_assignment: v9+, the answer may say so (KIP-814).
+    Attributes:
+        member_id: "" requests a new ID, which is built from `fresh_uuid` so that the machine needs no randomness.
+        instance_id: The `group.instance.id` of a static member (KIP-345).
+        requires_known_id: A new dynamic member first receives its ID with MEMBER_ID_REQUIRED (v4+, KIP-394).
+        supports_skip_assignment: The response may tell the leader to skip the assignment (v9+, KIP-814).
     """
 
     group_id: str
@@ -59,7 +63,7 @@ class JoinedMember(NamedTuple):
 
 
 class JoinResult(NamedTuple):
-    """members: only for the leader. skip_assignment: the leader of a group that stays as it is need not assign (KIP-814)."""
+    """A JoinGroup response. Only the leader receives `members`."""
 
     error: ErrorCode = ErrorCode.NONE
     member_id: str = ""
@@ -72,7 +76,7 @@ class JoinResult(NamedTuple):
 
 
 class Sync(NamedTuple):
-    """SyncGroup. protocol_type, protocol_name: v5+, else None (KIP-559). assignments: member id -> opaque bytes."""
+    """A SyncGroup request. The protocol type and name are None before v5 (KIP-559). `assignments` is keyed by member ID."""
 
     group_id: str
     member_id: str
@@ -93,7 +97,7 @@ class SyncResult(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """Heartbeat. The most frequent command, so the cheapest kind of value."""
+    """A Heartbeat request of the classic protocol."""
 
     group_id: str
     member_id: str
@@ -104,7 +108,7 @@ class Heartbeat(NamedTuple):
 
 
 class LeavingMember(NamedTuple):
-    """member_id "" removes the static member instance_id (an administrator's way, KIP-345). reason: KIP-800."""
+    """A member in a LeaveGroup request. An admin client removes a static member with an empty `member_id` (KIP-345)."""
 
     member_id: str
     instance_id: str | None = None
@@ -130,7 +134,7 @@ class LeaveResult(NamedTuple):
 
 
 class OffsetToCommit(NamedTuple):
-    """leader_epoch, timestamp_ms: -1 if not given. metadata: the client's own text, null counts as empty."""
+    """An offset in a commit. Null metadata is stored as an empty string."""
 
     topic: str
     partition: int
@@ -141,11 +145,13 @@ class OffsetToCommit(NamedTuple):
 
 
 class CommitOffsets(NamedTuple):
-    """OffsetCommit from v1 on. generation -1: a consumer without group management, or an administrator.
+    """An OffsetCommit (v1+) or TxnOffsetCommit request.
 
-    retention_ms: v2-4, else -1. producer: of the transaction that the offsets belong to (TxnOffsetCommit), and with which
-    they count. knows_epochs: the client's version can be told of the errors of member epochs (KIP-848). The result is one
-    ErrorCode for all, or a list with one for each offset, in order.
+    Attributes:
+        generation: -1 for an admin client, or a consumer that does not use group management.
+        retention_ms: Set only by v2 to v4.
+        producer: The transactional producer. The offsets take effect when its transaction commits.
+        supports_member_epochs: The request version supports the member epoch errors of KIP-848.
     """
 
     group_id: str
@@ -161,7 +167,7 @@ class CommitOffsets(NamedTuple):
 
 
 class EndGroupTransaction(NamedTuple):
-    """A producer's transaction has ended: what it committed here counts, or goes."""
+    """A transaction marker, which commits or aborts the producer's pending offsets."""
 
     producer: Producer
     committed: bool
@@ -171,13 +177,13 @@ class EndGroupTransaction(NamedTuple):
     def answered_with(self) -> ErrorCode: ...
 
 
-CommitResult = ErrorCode | list[ErrorCode]
+CommitResult = ErrorCode | list[ErrorCode]  # One error for the whole request, or one for each offset.
 
 
 class FetchOffsets(NamedTuple):
-    """OffsetFetch of one group. topics: name -> partitions; None for all that the group has committed.
+    """An OffsetFetch request for one group. If `topics` is None, it fetches all committed offsets.
 
-    The result is in the order asked for.
+    The result is in request order.
     """
 
     group_id: str
@@ -188,7 +194,7 @@ class FetchOffsets(NamedTuple):
 
 
 class CheckMember(NamedTuple):
-    """May a member that says who it is read the group's offsets? In a consumer group it has to be in that epoch."""
+    """A check of the member ID and member epoch in an OffsetFetch request."""
 
     group_id: str
     member_id: str
@@ -198,8 +204,7 @@ class CheckMember(NamedTuple):
 
 
 class FetchedOffset(NamedTuple):
-    """offset -1: nothing was committed. is_unstable: a transaction may replace it, and the reader wanted to know
-    (KIP-447)."""
+    """A committed offset, or -1 if there is none. It is unstable if an open transaction may replace it (KIP-447)."""
 
     topic: str
     partition: int
@@ -210,7 +215,7 @@ class FetchedOffset(NamedTuple):
 
 
 class DescribeGroup(NamedTuple):
-    """The result is None for an unknown group."""
+    """A DescribeGroups request for one group. The result is None for an unknown group."""
 
     group_id: str
 
@@ -218,7 +223,7 @@ class DescribeGroup(NamedTuple):
 
 
 class DescribedMember(NamedTuple):
-    """metadata: of the protocol in use; empty unless the group is stable."""
+    """A member in a DescribeGroups response. `metadata` is empty unless the group is stable."""
 
     member_id: str
     instance_id: str | None
@@ -237,7 +242,7 @@ class GroupDescription(NamedTuple):
 
 
 class ListGroups(NamedTuple):
-    """states, types: names in any case; empty takes all (KIP-518, KIP-848)."""
+    """A ListGroups request. The filters ignore case, and an empty one matches all groups (KIP-518, KIP-848)."""
 
     states: tuple[str, ...] = ()
     types: tuple[str, ...] = ()
@@ -253,7 +258,7 @@ class ListedGroup(NamedTuple):
 
 
 class PartitionsResult(NamedTuple):
-    """What a member of a consumer or share group hears. assignment: topic id -> partitions; None if it has not changed."""
+    """The heartbeat response of a consumer or share group. `assignment` is keyed by topic ID, and None if unchanged."""
 
     error: ErrorCode = ErrorCode.NONE
     message: str | None = None
@@ -270,7 +275,7 @@ class DeleteGroup(NamedTuple):
 
 
 class DeleteOffsets(NamedTuple):
-    """OffsetDelete (KIP-496). The result is one ErrorCode for all, or a list with one for each topic, in order."""
+    """An OffsetDelete request (KIP-496). The result is one error for the whole request, or one for each topic."""
 
     group_id: str
     topics: tuple[tuple[str, tuple[int, ...]], ...]
@@ -278,11 +283,16 @@ class DeleteOffsets(NamedTuple):
     def answered_with(self) -> ErrorCode | list[ErrorCode]: ...
 
 
-# --- what timers bring back ------------------------------------------------------------------------------------------
+# --- timer commands ---------------------------------------------------------------------------------------------------
 
 
 class MemberIsLate(NamedTuple):
-    """what: that a member had to do, one of those in membership.py. epoch: the only one in which it matters, or -1."""
+    """A member missed a deadline other than its session timeout.
+
+    Attributes:
+        timeout_kind: `REVOCATION`, `JOIN` or `SYNC` (membership.py).
+        epoch: The timeout applies only while the member has this epoch. With -1 it always applies.
+    """
 
     group_id: str
     member_id: str
@@ -291,20 +301,20 @@ class MemberIsLate(NamedTuple):
 
 
 class GroupBecameClassic(NamedTuple):
-    """The last member of the consumer protocol is gone: those that are left have to share its partitions out."""
+    """The last consumer protocol member has left, so the remaining classic members must rebalance."""
 
     group_id: str
 
 
 class SessionExpired(NamedTuple):
-    """A member was not heard of for its session timeout; or a pending one did not come back with its id."""
+    """A member's session timed out, or a pending member did not rejoin with its new ID."""
 
     group_id: str
     member_id: str
 
 
 class InitialDelayOver(NamedTuple):
-    """The wait for more first members is over, unless one came meanwhile and `remaining_ms` allows to wait on."""
+    """The initial rebalance delay has elapsed. It is extended by up to `remaining_ms` if a member joined meanwhile."""
 
     group_id: str
     delay_ms: int
@@ -312,30 +322,28 @@ class InitialDelayOver(NamedTuple):
 
 
 class JoinExpired(NamedTuple):
-    """The rebalance timeout is over: who has not joined again is out."""
+    """The rebalance timeout of the join phase has elapsed."""
 
     group_id: str
 
 
 class SyncExpired(NamedTuple):
-    """The rebalance timeout is over a second time: who has not synced is out."""
+    """The rebalance timeout of the sync phase has elapsed."""
 
     group_id: str
     generation: int
 
 
-# --- whose they are ---------------------------------------------------------------------------------------------------
+# --- routing ----------------------------------------------------------------------------------------------------------
 
 GroupCommand = tuple[Any, ...]
-"""Any of these, or of those that a type of groups declares."""
 OWNERS: dict[type, str] = {}
-"""By command, the type of groups to which it belongs; others are about any group."""
+"""The group type that handles each command. Commands that are not listed apply to any group."""
 READING: set[type] = {FetchOffsets, CheckMember, ListGroups}
-"""Those that never write."""
 
 
 def declare(group_type: str, writing: Iterable[type], reading: Iterable[type]) -> None:
-    """What belongs to that type."""
+    """Route the commands to a group type, and record which of them are read-only."""
     OWNERS.update(dict.fromkeys((*writing, *reading), group_type))
     READING.update(reading)
 

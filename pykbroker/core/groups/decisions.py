@@ -1,8 +1,8 @@
-"""What changes a group of a newer type: one decision after the other, and beside the event loop where the group is large.
+"""Decides the commands of a modern group one at a time, and offloads expensive decisions to a worker thread.
 
-A group may have ten thousand partitions, and as many members. So a decision that would take long raises `Later`, and is
-taken again by a thread, on a copy of the group. Whoever wants something of that group meanwhile waits in line, and nobody
-else does. What comes back is the group as it is then, and its records in the form in which they are written.
+A group may have ten thousand partitions and as many members. A decision that would block the event loop raises
+`NeedsOffload`, and a worker thread repeats it on a copy of the group. Meanwhile further commands for that group wait in
+a queue, and other groups are unaffected. The thread returns the updated group and its encoded records.
 """
 
 from __future__ import annotations
@@ -23,15 +23,18 @@ from pykbroker.core.groups.turn import SESSION, Turn
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-AGAIN_MS = 1_000  # after which it is looked again who is late
+AGAIN_MS = 1_000  # The delay of a timeout that fires while its group has a queue.
 
 Waiting = tuple[Any, Ticket | None]
-"""A command, and who waits for it."""
 
 
 class LongDecision(NamedTuple):
-    """An effect: `decide` this in a thread. change: of the type of the group. draft: of a copy of the group, of which nobody
-    else knows. changes: how many the group had by then. What was decided comes back as Decided."""
+    """An effect that runs a decision in a worker thread. It completes with `OffloadedResult`.
+
+    Attributes:
+        draft: A draft of a private copy of the group.
+        version: The group's version when it was copied.
+    """
 
     command: Any
     change: Callable[[Any, Any], Any]
@@ -40,7 +43,7 @@ class LongDecision(NamedTuple):
 
 
 class Decided(NamedTuple):
-    """result: None if nobody waits for it."""
+    """The outcome of an offloaded decision. `result` is None if there is no response."""
 
     decision: LongDecision
     result: Any
@@ -55,7 +58,7 @@ class Decided(NamedTuple):
 
 
 class NextInLine(NamedTuple):
-    """A timer: the next one who wants something of a group has his turn."""
+    """A timer command that processes the next entry of a group's queue."""
 
     group_type: str
     group_id: str
@@ -67,9 +70,9 @@ def decide(decision: LongDecision) -> Decided:
         result = decision.change(draft, decision.command)
         group = draft.group
         group.volatile = draft.volatile
-        # A group that has become one of another type is told by its records alone.
-        is_itself = all(isinstance(record, PartRecord) for record in draft.out.records)
-        draft.turn.write_down(group if is_itself else None)
+        # If the group has changed its type, the copy cannot replace it, so its records are applied instead.
+        has_same_type = all(isinstance(record, PartRecord) for record in draft.out.records)
+        draft.turn.write_down(group if has_same_type else None)
     except ApiError as error:
         return failed(decision, error)
     return Decided(decision, result)
@@ -81,8 +84,11 @@ def failed(decision: LongDecision, error: ApiError) -> Decided:
 
 
 class DecidedGroups(Groups):
-    """A type says what its groups are, and how they change. new: what is volatile of a new one. reads: commands that are
-    answered without a decision.
+    """The base class of the managers of consumer, share and streams groups.
+
+    Attributes:
+        initial_volatile: The volatile state of a new group.
+        read_commands: The commands that go straight to `read` and bypass the queue.
     """
 
     group_class: ClassVar[type[MemberGroup[Any, Any, Any]]]
@@ -93,175 +99,180 @@ class DecidedGroups(Groups):
     def __init__(self, directory: Directory) -> None:
         super().__init__(directory)
         self.rules = directory.rules.of_type(self.group_class.group_type, self.rules_class)
-        # By group: for whom a thread decides, or who has the next turn; and behind him those that wait for that.
-        self._lines: dict[str, list[Waiting]] = {}
+        # The first entry of a group's queue is being decided in a thread, or is next.
+        self._queues: dict[str, list[Waiting]] = {}
 
-    # --- what each type has of its own -------------------------------------------------------------------------------
+    # --- hooks for each group type -----------------------------------------------------------------------------------
 
     @staticmethod
     @abstractmethod
     def change(draft: Any, command: Any) -> Any:
-        """The answer; None if there is none, or not yet. It knows nothing but its arguments. Raises: ApiError, Later."""
+        """Decide a command and return its result, or None if it has none yet.
+
+        This may run in a worker thread, so it must use only its arguments. It may raise `ApiError` or `NeedsOffload`.
+        """
 
     @abstractmethod
     def read(self, group: Any, command: Any) -> Any:
-        """group: None if there is none of this type."""
+        """Return the result of a read-only command. `group` is None if there is no group of this type."""
 
     @abstractmethod
     def refused(self, command: Any, error: ApiError) -> Any:
-        """An answer of the command's own type."""
+        """Wrap the error in the command's result type."""
 
     @abstractmethod
     def makes_group(self, command: Any) -> bool:
-        """Whether a group begins with it, if there is none."""
+        """Return whether the command creates its group if that does not exist."""
 
     def check(self, command: Any) -> None:
-        """What can be said before the group is looked at. Raises: ApiError."""
+        """Raise `ApiError` if the command is invalid regardless of the group's state."""
 
     def follow(self, command: Any, ticket: Ticket | None) -> list[Waiting]:
-        """The command, and those who have waited for it."""
+        """Return the entries to queue: the command, followed by any parked commands that it unblocks."""
         return [(command, ticket)]
 
-    def put_off(self, turn: Turn, command: Any, ticket: Ticket) -> None:
-        """It has no answer yet."""
+    def put_off(self, ctx: Turn, command: Any, ticket: Ticket) -> None:
+        """Park a command that has no result yet."""
 
-    def take_over(self, turn: Turn, other: Group) -> MemberGroup[Any, Any, Any]:
-        """A classic group without members leaves its offsets to one of this type. Raises: ApiError GROUP_ID_NOT_FOUND."""
+    def take_over(self, ctx: Turn, other: Group) -> MemberGroup[Any, Any, Any]:
+        """Replace an empty classic group with a group of this type, which inherits its offsets."""
         if other.group_type != CLASSIC or not other.is_empty:
             raise ApiError(
-                ErrorCode.GROUP_ID_NOT_FOUND, f"group {other.group_id} is a {other.group_type} group"
+                ErrorCode.GROUP_ID_NOT_FOUND,
+                f"group {other.group_id} is a {other.group_type} group, not a {self.group_class.group_type} group",
             )
-        turn.out.records.extend(other.tombstones())
+        ctx.out.records.extend(other.tombstones())
         return self.group_class(other.group_id, self.new)
 
-    # --- one after the other -----------------------------------------------------------------------------------------
+    # --- the queue ---------------------------------------------------------------------------------------------------
 
-    def decide(self, turn: Turn, command: Any, ticket: Ticket | None) -> None:
-        line = self._lines.get(command.group_id)
+    def decide(self, ctx: Turn, command: Any, ticket: Ticket | None) -> None:
+        queue = self._queues.get(command.group_id)
         if type(command) in self.reads:
-            turn.out.reply(ticket, self.read(self._known(command.group_id), command))
-        elif line is None:
-            self._decide(turn, self.follow(command, ticket))
+            ctx.out.reply(ticket, self.read(self._find(command.group_id), command))
+        elif queue is None:
+            self._decide_first(ctx, self.follow(command, ticket))
         elif isinstance(command, Decided):
-            self._decided(turn, command)
+            self._finish_offloaded(ctx, command)
         elif isinstance(command, NextInLine):
-            self._decide(turn, self._lines.pop(command.group_id))
+            self._decide_first(ctx, self._queues.pop(command.group_id))
         elif isinstance(command, SessionExpired | MemberIsLate):
-            # The member may have called in time, and wait in line: its time begins anew when it is answered.
-            key = getattr(command, "what", SESSION), command.group_id, command.member_id
-            turn.out.timers.append(Timer(key, AGAIN_MS, command))
+            # The member's heartbeat may be waiting in the queue. If so, it resets this timer when it is processed.
+            kind = command.what if isinstance(command, MemberIsLate) else SESSION
+            key = kind, command.group_id, command.member_id
+            ctx.out.timers.append(Timer(key, AGAIN_MS, command))
         else:
-            line.extend(self.follow(command, ticket))
+            queue.extend(self.follow(command, ticket))
 
-    def _decide(self, turn: Turn, line: list[Waiting]) -> None:
-        """For the first in line."""
-        command, ticket = line[0]
-        out, group, kept = turn.out, None, (0, 0)
+    def _decide_first(self, ctx: Turn, queue: list[Waiting]) -> None:
+        """Decide the first command of the queue, or offload it."""
+        command, ticket = queue[0]
+        out, group, kept = ctx.out, None, (0, 0)
         try:
             self.check(command)
             if self.directory.image is None and ticket is not None:
                 raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-            group = self._group_for(turn, command)
-            if group.changes:  # what it took over from a group of another type is its own in any case
+            group = self._group_for(ctx, command)
+            # Keep the records of a conversion from another type even if the rest is offloaded.
+            if group.changes:
                 kept = len(out.records), len(out.timers)
-            draft = self.draft(turn, group, ticket)
+            draft = self.draft(ctx, group, ticket)
             result = self.change(draft, command)
-            turn.write_down()
+            ctx.write_down()
         except Later:
             assert group is not None
-            turn.take_back(*kept)
-            self._take(turn, group, group.volatile)
-            self._lines[command.group_id] = line
-            own_turn = Turn(turn.rules, turn.now_ms, Decision())
-            beside = self.draft(own_turn, group.copy(), ticket, is_beside=True)
-            out.effects.append(LongDecision(command, self.change, beside, group.changes))
+            ctx.take_back(*kept)
+            self._adopt(ctx, group, group.volatile)
+            self._queues[command.group_id] = queue
+            thread_ctx = Turn(ctx.rules, ctx.now_ms, Decision())
+            thread_draft = self.draft(thread_ctx, group.copy(), ticket, is_beside=True)
+            out.effects.append(LongDecision(command, self.change, thread_draft, group.changes))
             return
         except ApiError as error:
-            turn.take_back()
+            ctx.take_back()
             result = self.refused(command, error)
         else:
-            self._take(turn, group, draft.volatile)
-        self._answer(turn, line, result)
+            self._adopt(ctx, group, draft.volatile)
+        self._complete_first(ctx, queue, result)
 
-    def _decided(self, turn: Turn, decided: Decided) -> None:
-        """A thread has decided; once more, if the group is another one by now: it may have been deleted."""
+    def _finish_offloaded(self, ctx: Turn, decided: Decided) -> None:
+        """Adopt the thread's decision, or decide again if the group was changed or deleted meanwhile."""
         (command, _, draft, changes), result = decided
-        line = self._lines.pop(command.group_id)
+        queue = self._queues.pop(command.group_id)
         try:
-            group = self._group_for(turn, command)
+            group = self._group_for(ctx, command)
         except ApiError:
             group = None
         if group is None or group.changes != changes:
-            turn.take_back()
-            self._decide(turn, line)
+            ctx.take_back()
+            self._decide_first(ctx, queue)
             return
         if isinstance(result, ApiError):
-            turn.take_back()
+            ctx.take_back()
             result = self.refused(command, result)
         else:
             for name in ("records", "timers", "effects", "notes"):
-                getattr(turn.out, name).extend(getattr(draft.out, name))
-            self._take(turn, group, draft.volatile)
-        self._answer(turn, line, result)
+                getattr(ctx.out, name).extend(getattr(draft.out, name))
+            self._adopt(ctx, group, draft.volatile)
+        self._complete_first(ctx, queue, result)
 
-    def _answer(self, turn: Turn, line: list[Waiting], result: Any) -> None:
-        """The next one has a decision of his own, since he is to see what comes of this one."""
-        command, ticket = line.pop(0)
+    def _complete_first(self, ctx: Turn, queue: list[Waiting], result: Any) -> None:
+        """Complete the first command, and schedule the next as a separate decision so that it sees this one applied."""
+        command, ticket = queue.pop(0)
         if result is not None:
-            turn.out.reply(ticket, result)
+            ctx.out.reply(ticket, result)
         elif ticket is not None:
-            self.put_off(turn, command, ticket)
-        if line:
+            self.put_off(ctx, command, ticket)
+        if queue:
             group_id = command.group_id
-            self._lines[group_id] = line
-            next_one = NextInLine(self.group_class.group_type, group_id)
-            turn.out.timers.append(Timer(("next in line", group_id), 0, next_one))
+            self._queues[group_id] = queue
+            next_command = NextInLine(self.group_class.group_type, group_id)
+            ctx.out.timers.append(Timer(("process next", group_id), 0, next_command))
 
     def draft(
-        self, turn: Turn, group: Any, ticket: Ticket | None = None, is_beside: bool = False
+        self, ctx: Turn, group: Any, ticket: Ticket | None = None, is_beside: bool = False
     ) -> GroupDraft[Any]:
         image = self.directory.image or ClusterImage()
-        return GroupDraft(turn, group, image, self.rules, ticket, is_beside)
+        return GroupDraft(ctx, group, image, self.rules, ticket, is_beside)
 
     # --- groups ------------------------------------------------------------------------------------------------------
 
-    def _known(self, group_id: str) -> MemberGroup[Any, Any, Any] | None:
+    def _find(self, group_id: str) -> MemberGroup[Any, Any, Any] | None:
         group = self.directory.by_id.get(group_id)
         return group if isinstance(group, self.group_class) else None
 
-    def _group_for(self, turn: Turn, command: Any) -> MemberGroup[Any, Any, Any]:
-        """Raises: ApiError GROUP_ID_NOT_FOUND."""
+    def _group_for(self, ctx: Turn, command: Any) -> MemberGroup[Any, Any, Any]:
+        """Return the command's group, or a new one if the command creates it. Raise GROUP_ID_NOT_FOUND otherwise."""
         group_id = command.group_id
-        group = self._known(group_id)
+        group = self._find(group_id)
         if group is not None:
             return group
         if not self.makes_group(command):
             group_type = self.group_class.group_type
-            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"there is no {group_type} group {group_id}")
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"{group_type} group {group_id} does not exist")
         other = self.directory.by_id.get(group_id)
-        return self.group_class(group_id, self.new) if other is None else self.take_over(turn, other)
+        return self.group_class(group_id, self.new) if other is None else self.take_over(ctx, other)
 
-    def _take(self, turn: Turn, group: MemberGroup[Any, Any, Any], volatile: Any) -> None:
-        """What is volatile is so from now on; the rest follows when the records are applied."""
-        known = self._known(group.group_id)
-        if known is None and turn.out.records:
+    def _adopt(self, ctx: Turn, group: MemberGroup[Any, Any, Any], volatile: Any) -> None:
+        """Register a new group and set its volatile state. Durable state changes when the records are applied."""
+        known = self._find(group.group_id)
+        if known is None and ctx.out.records:
             known = self.directory.by_id[group.group_id] = self.group_class(group.group_id, self.new)
         if known is not None:
             known.volatile = volatile
 
     def applied(self, group: Any, record: PartRecord) -> Group | None:
-        """Tombstones may be all that compaction left of a group."""
+        """Apply a record. Tombstones of an unknown group are ignored, because compaction may have left nothing else."""
         if record.stored is None and (group is None or record.part == EPOCH):
             return None
-        found: MemberGroup[Any, Any, Any] = group or self.group_class(record.group_id, self.new)
-        found.apply(record)
-        return found
+        updated: MemberGroup[Any, Any, Any] = group or self.group_class(record.group_id, self.new)
+        updated.apply(record)
+        return updated
 
-    def begin(self, turn: Turn, group: Any) -> None:
-        """Also the time for what members were to give back."""
-        begin_sessions(self.draft(turn, group))
+    def begin(self, ctx: Turn, group: Any) -> None:
+        begin_sessions(self.draft(ctx, group))
 
     def parked(self) -> Iterator[Ticket]:
-        for _, ticket in chain.from_iterable(self._lines.values()):
+        for _, ticket in chain.from_iterable(self._queues.values()):
             if ticket is not None:
                 yield ticket

@@ -1,7 +1,7 @@
-"""What every type of groups has: the one interface by which machine.py and offsets.py know them.
+"""The interfaces through which machine.py and offsets.py use every group type.
 
-A `Group` is one of them as it stands. `Groups` decides for those of one type, and changes nothing that is stored but by the
-records of its decisions.
+A `Group` holds the state of one group. A `GroupManager` decides the commands for all groups of one type, and changes
+durable state only through records. Kafka counterparts: Group, GroupMetadataManager.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from wire.errors import ErrorCode
 
 
 class Group(ABC):
-    """members: by id. keeps_offsets: it commits, and ends with its offsets."""
+    """A group of any type. If `keeps_offsets` is set, the group commits offsets and expires with them."""
 
     group_type: ClassVar[str]
     keeps_offsets: ClassVar[bool] = True
@@ -31,26 +31,26 @@ class Group(ABC):
     @property
     @abstractmethod
     def state(self) -> Enum:
-        """The value is the name that people see."""
+        """The group's state, whose value is the name that clients see."""
 
     @property
     def protocol(self) -> str:
-        """The type of its protocol, as ListGroups has it."""
+        """The protocol type that ListGroups reports."""
         return self.group_type
 
     @property
     def hides_topics(self) -> bool:
-        """Nobody knows what it reads."""
+        """Whether the coordinator cannot know which topics the members consume."""
         return False
 
     @property
     def unused_since_ms(self) -> int:
-        """From when on its offsets get old; -1: from the commit of each."""
+        """The time from which offset retention counts, or -1 if it counts from each offset's commit."""
         return -1
 
     @property
     def is_hollow(self) -> bool:
-        """Nothing is stored of it and nobody is or will be in it: it may be forgotten."""
+        """Whether the group has no record, no members and no pending members, so that it needs no tombstone."""
         return False
 
     @property
@@ -59,40 +59,43 @@ class Group(ABC):
 
     @property
     def is_over(self) -> bool:
-        """Nobody is in it, or will be."""
+        """Whether the group has no members and expects none."""
         return self.is_empty
 
     def takes(self, _command: type) -> bool:
-        """Whether its own type decides about this, and not the one to which such commands belong."""
+        """Return whether this group's manager handles the command, overriding the default routing."""
         return False
 
     @abstractmethod
-    def commit_error(self, turn: Turn, command: CommitOffsets, image: ClusterImage) -> ErrorCode:
-        """May this be committed."""
+    def commit_error(self, ctx: Turn, command: CommitOffsets, image: ClusterImage) -> ErrorCode:
+        """Return the error that rejects the commit, or NONE."""
 
     def fetch_error(self, _command: CheckMember) -> ErrorCode:
-        """May this member read the offsets."""
+        """Return the error that rejects the member's OffsetFetch, or NONE."""
         return ErrorCode.NONE
 
     @abstractmethod
     def is_subscribed_to(self, topic: str) -> bool: ...
 
     def uses_offsets_of(self, topic: str) -> bool:
-        """They do not get old."""
+        """Return whether the topic's offsets are in use and must not expire."""
         return self.is_subscribed_to(topic)
 
     def forget_topics(self, _topic_ids: Collection[bytes]) -> Iterable[Record]:
-        """These were deleted: what is stored of them goes too."""
+        """Return the records that remove the deleted topics from the group's state."""
         return ()
 
     @abstractmethod
     def tombstones(self) -> Iterator[Record]:
-        """They delete the group."""
+        """Yield the records that delete the group."""
 
 
 class Directory:
-    """The groups of a partition by name, of whatever type. image: the cluster as it is; None before it is known. is_loaded:
-    all that stands in the log is known, and what follows is this coordinator's own.
+    """The groups of one coordinator shard.
+
+    Attributes:
+        image: The current metadata image, or None before the first one arrives.
+        is_loaded: The log has been replayed, so all further records come from this coordinator.
     """
 
     def __init__(self, rules: GroupRules) -> None:
@@ -103,23 +106,23 @@ class Directory:
 
 
 class Groups(ABC):
-    """Those of one type."""
+    """The logic for all groups of one type."""
 
     def __init__(self, directory: Directory) -> None:
         self.directory = directory
 
     @abstractmethod
-    def decide(self, turn: Turn, command: Any, ticket: Ticket | None) -> None:
-        """A command that belongs to this type, or that one of its groups takes."""
+    def decide(self, ctx: Turn, command: Any, ticket: Ticket | None) -> None:
+        """Decide a command that is routed to this type."""
 
     @abstractmethod
     def applied(self, group: Any, record: Any) -> Group | None:
-        """The group after a record of its own. None: there is none before, or after it."""
+        """Apply a record and return the group. In both the argument and the result, None means that there is no group."""
 
     @abstractmethod
-    def begin(self, turn: Turn, group: Any) -> None:
-        """Found by a new coordinator: sessions of its members begin now."""
+    def begin(self, ctx: Turn, group: Any) -> None:
+        """Start the timers of a group after the coordinator has loaded it."""
 
     @abstractmethod
     def parked(self) -> Iterator[Ticket]:
-        """Requests that wait."""
+        """Yield the tickets of the requests that await a response."""

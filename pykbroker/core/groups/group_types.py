@@ -1,11 +1,10 @@
-"""The types of groups, of which each is a folder with these files:
+"""The group types. Each is a package with these modules:
 
-    machine.py     GROUPS, a subclass of `group.Groups`: what becomes of each command
-    records.py     FORMS: the records of which a group consists
-    commands.py    what is asked of these groups alone
+    machine.py     GROUPS, its subclass of `GroupManager`
+    records.py     FORMS, the formats of its records
+    commands.py    its own commands (those of classic groups are in groups/commands.py)
 
-What stands there is loaded with the first group of the type. A name belongs to one group of one type, whichever has it
-first.
+The modules are imported when the first group of the type appears. All types share one namespace of group IDs.
 """
 
 from __future__ import annotations
@@ -14,12 +13,7 @@ from collections.abc import Mapping
 from importlib import import_module
 from typing import Any
 
-CLASSIC, CONSUMER, SHARE, STREAMS = (
-    "classic",
-    "consumer",
-    "share",
-    "streams",
-)  # as KIP-848 and those after it name them
+CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 
 TYPES: Mapping[str, tuple[int, ...]] = {
     CLASSIC: (2,),
@@ -27,9 +21,8 @@ TYPES: Mapping[str, tuple[int, ...]] = {
     SHARE: (10, 11, 12, 13, 14, 15),
     STREAMS: (17, 19, 20, 21, 22, 23),
 }
-"""By which numbers the keys of its records begin."""
+"""The record types of each group type. A record's key starts with its record type."""
 
 
 def part_of(group_type: str, module: str) -> Any:
-    """A file of the type's folder."""
     return import_module(f"{__package__}.{group_type}.{module}")

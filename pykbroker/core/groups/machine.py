@@ -1,13 +1,13 @@
-"""The group coordinator of one partition of __consumer_offsets, as a machine (see core/coordinator_machine.py).
+"""The group coordinator's state machine for one partition of __consumer_offsets (see core/coordinator_machine.py).
 
-    group_types.py      the types, each a folder         group.py        what machine.py knows of each type
-    commands.py         what is asked                    membership.py   members, epochs, ids and sessions
-    records.py          what is written                  subscribers.py  members that subscribe to topics
-    offsets.py          committed offsets                decisions.py    one after the other, long ones in a thread
+    group_types.py      the group types                  group.py           the interface of every type
+    commands.py         commands and results             membership.py      members and epochs of modern groups
+    records.py          stored records                   subscribers.py     topic subscriptions
+    offsets.py          committed offsets                decisions.py  queuing and offloading of decisions
     pending_offsets.py  offsets of open transactions     classic/  consumer/  share/  streams/
 
-This file finds the group, hands the command on to its type, and does what is the same for all: offsets, lists, and the end
-of groups that nothing is left of.
+This module routes each command to the manager of its group type, and handles what all types share: offsets, listing,
+deletion and expiration. Kafka counterpart: GroupCoordinatorShard.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from wire.errors import ErrorCode
 
 
 class GroupMachine:
-    """All groups of one partition. Before `loaded` records are replayed, after it they are this machine's own."""
+    """All groups of one coordinator shard."""
 
     replaces = True
 
@@ -62,13 +62,13 @@ class GroupMachine:
         self.directory = Directory(rules)
         self.groups: dict[str, Group] = self.directory.by_id
         self.offsets = Offsets()
-        self._types: dict[str, Groups] = {}  # those that are needed here
-        self._expiry_is_set = False
+        self._managers: dict[str, Groups] = {}  # Created on first use.
+        self._is_expiration_scheduled = False
         self._handlers: dict[type, Callable[[Turn, Any], Any]] = {
             CommitOffsets: self._commit,
             EndGroupTransaction: self._end_transaction,
             FetchOffsets: lambda _turn, command: offsets.fetch(self.offsets, command),
-            CheckMember: self._check_member,
+            CheckMember: self._validate_offset_fetch,
             ListGroups: self._list,
             DeleteGroup: self._delete_group,
             DeleteOffsets: self._delete_offsets,
@@ -76,41 +76,42 @@ class GroupMachine:
             Expire: self._expire,
         }
 
-    def _type(self, group_type: str) -> Groups:
-        found = self._types.get(group_type)
-        if found is None:
-            made: Groups = part_of(group_type, "machine").GROUPS(self.directory)
-            found = self._types[group_type] = made
-        return found
+    def _manager(self, group_type: str) -> Groups:
+        manager = self._managers.get(group_type)
+        if manager is None:
+            created: Groups = part_of(group_type, "machine").GROUPS(self.directory)
+            manager = self._managers[group_type] = created
+        return manager
 
-    # --- the machine -------------------------------------------------------------------------------------------------
+    # --- the state machine interface ---------------------------------------------------------------------------------
 
     def decide(self, command: Any, now_ms: int, ticket: Ticket | None = None) -> Decision[Record]:
-        """What follows from one of the values in commands.py; its result goes to `ticket`."""
         kind: type = type(command)
         group_id = getattr(command, "group_id", "")
         group = self.groups.get(group_id)
         if kind is Heartbeat and isinstance(group, ClassicGroup) and group_id:
-            out: Decision[Record] = Decision()  # nearly all commands are this one
+            out: Decision[Record] = Decision()  # The fast path for the most frequent command.
             out.reply(ticket, heartbeat(out, group, command))
             return out
-        turn = Turn(self.rules, now_ms, Decision())
-        is_its_own = group is not None and group.takes(kind)
-        if not is_its_own and (handler := self._handlers.get(kind)) is not None:
-            turn.out.reply(ticket, handler(turn, command))
+        ctx = Turn(self.rules, now_ms, Decision())
+        is_overridden = group is not None and group.takes(kind)
+        if not is_overridden and (handler := self._handlers.get(kind)) is not None:
+            ctx.out.reply(ticket, handler(ctx, command))
         else:
-            was_hollow = group is not None and group.is_hollow
-            group_type = group.group_type if group and is_its_own else OWNERS.get(kind)
-            self._type(group_type or command.group_type).decide(turn, command, ticket)
-            if not was_hollow:  # one whose offsets had gone before stays until these are looked for
-                self._forget_hollow(group_id)
-        if not self._expiry_is_set and (self.groups or turn.out.records):
-            self._set_expiry(turn)
-        return turn.out
+            was_discardable = group is not None and group.is_hollow
+            group_type = group.group_type if group and is_overridden else OWNERS.get(kind)
+            self._manager(group_type or command.group_type).decide(ctx, command, ticket)
+            if (
+                not was_discardable
+            ):  # A group that was already discardable stays until the next expiration check.
+                self._discard_if_unused(group_id)
+        if not self._is_expiration_scheduled and (self.groups or ctx.out.records):
+            self._schedule_expiration(ctx)
+        return ctx.out
 
-    def _set_expiry(self, turn: Turn) -> None:
-        self._expiry_is_set = True
-        turn.out.timers.append(Timer(EXPIRE_KEY, self.rules.offsets_check_interval_ms, Expire()))
+    def _schedule_expiration(self, ctx: Turn) -> None:
+        self._is_expiration_scheduled = True
+        ctx.out.timers.append(Timer(EXPIRE_KEY, self.rules.offsets_check_interval_ms, Expire()))
 
     def only_reads(self, command: GroupCommand) -> bool:
         return type(command) in READING
@@ -135,18 +136,19 @@ class GroupMachine:
             if group_id not in self.groups:
                 self.groups[group_id] = ClassicGroup(group_id, -1)
         elif not self.directory.is_loaded:
-            self._forget_hollow(group_id)
+            self._discard_if_unused(group_id)
 
     def _apply_to_group(self, record: GroupRecord | PartRecord) -> None:
-        """What was written last is how a group stands, and of which type it is."""
+        """Apply a group record. The latest record determines the group's type."""
         group_type, group_id = record.group_type, record.group_id
         group = self.groups.get(group_id)
         if group is not None and group.group_type != group_type:
-            # If there still are records of a newer type, a broker that does not know it has had the group meanwhile.
+            # Ignore a tombstone of another type. The exception is a classic tombstone during replay: then an older broker
+            # that does not know the modern type has deleted the group, and left the modern records in the log.
             if record.stored is None and (self.directory.is_loaded or group_type != CLASSIC):
                 return
             group = None
-        after = self._type(group_type).applied(group, record)
+        after = self._manager(group_type).applied(group, record)
         if after is None:
             self.groups.pop(group_id, None)
         else:
@@ -156,79 +158,80 @@ class GroupMachine:
         self.offsets.end_transaction(producer.id, committed)
 
     def loaded(self, now_ms: int) -> Decision[Record]:
-        """Sessions of the members found begin now."""
+        """Start the sessions of the loaded members."""
         self.directory.is_loaded = True
-        turn = Turn(self.rules, now_ms, Decision())
+        ctx = Turn(self.rules, now_ms, Decision())
         for group in self.groups.values():
-            self._type(group.group_type).begin(turn, group)
+            self._manager(group.group_type).begin(ctx, group)
         if self.groups:
-            self._set_expiry(turn)
-        return turn.out
+            self._schedule_expiration(ctx)
+        return ctx.out
 
     def parked(self) -> Iterator[Ticket]:
-        for each in self._types.values():
-            yield from each.parked()
+        for manager in self._managers.values():
+            yield from manager.parked()
 
     encode = staticmethod(records.encode)
     decode = staticmethod(records.decode)
 
-    def _forget_hollow(self, group_id: str) -> None:
-        """Ids handed out to clients that never came back leave nothing behind."""
+    def _discard_if_unused(self, group_id: str) -> None:
+        """Drop a group that exists only in memory, for example for a pending member that never rejoined."""
         group = self.groups.get(group_id)
         if group is not None and group.is_hollow and group_id not in self.offsets.by_group:
             del self.groups[group_id]
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def _commit(self, turn: Turn, command: CommitOffsets) -> Any:
+    def _commit(self, ctx: Turn, command: CommitOffsets) -> Any:
         group = self.groups.get(command.group_id)
         if group is not None:
-            error = group.commit_error(turn, command, self.directory.image or ClusterImage())
+            error = group.commit_error(ctx, command, self.directory.image or ClusterImage())
         else:
             error = ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
-        return error if error is not ErrorCode.NONE else offsets.write(turn, command)
+        return error if error is not ErrorCode.NONE else offsets.write(ctx, command)
 
-    def _end_transaction(self, turn: Turn, command: EndGroupTransaction) -> ErrorCode:
-        turn.out.batches.append(Marker(*command))
+    def _end_transaction(self, ctx: Turn, command: EndGroupTransaction) -> ErrorCode:
+        ctx.out.batches.append(Marker(*command))
         return ErrorCode.NONE
 
-    def _check_member(self, _turn: Turn, command: CheckMember) -> ErrorCode:
+    def _validate_offset_fetch(self, _turn: Turn, command: CheckMember) -> ErrorCode:
         group = self.groups.get(command.group_id)
         return ErrorCode.NONE if group is None else group.fetch_error(command)
 
-    def _delete_offsets(self, turn: Turn, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
-        """The group without a name only keeps offsets: nobody can be in it."""
+    def _delete_offsets(self, ctx: Turn, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
         if not command.group_id:
             return ErrorCode.INVALID_GROUP_ID
         group = self.groups.get(command.group_id)
         if group is None or not group.keeps_offsets:
             return ErrorCode.GROUP_ID_NOT_FOUND
-        return offsets.delete(turn, group, self.offsets, command)
+        return offsets.delete(ctx, group, self.offsets, command)
 
-    def _image_changed(self, turn: Turn, command: ImageChanged) -> None:
-        """What was committed for topics that are gone goes too."""
+    def _image_changed(self, ctx: Turn, command: ImageChanged) -> None:
+        """Adopt the new metadata image, and delete the offsets of deleted topics."""
         before, self.directory.image = self.directory.image, command.image
         if command.deleted_topics:
             for group_id in self.offsets.by_group:
-                turn.out.records.extend(self.offsets.tombstones(group_id, command.deleted_topics))
-            known = {} if before is None else before.topics
-            gone = frozenset(known[name].topic_id for name in command.deleted_topics if name in known)
+                ctx.out.records.extend(self.offsets.tombstones(group_id, command.deleted_topics))
+            old_topics = {} if before is None else before.topics
+            deleted_ids = frozenset(
+                old_topics[name].topic_id for name in command.deleted_topics if name in old_topics
+            )
             for group in self.groups.values():
-                turn.out.records.extend(group.forget_topics(gone))
+                ctx.out.records.extend(group.forget_topics(deleted_ids))
 
-    def _expire(self, turn: Turn, _command: Expire) -> None:
-        """Offsets that are too old, then groups of which nothing is left; and again, as long as there is any group."""
-        self._expiry_is_set = False
+    def _expire(self, ctx: Turn, _command: Expire) -> None:
+        """Delete expired offsets, and then empty groups without offsets. `decide` restarts the timer while groups exist."""
+        self._is_expiration_scheduled = False
         for group in self.groups.values():
-            if group.keeps_offsets and offsets.expire(turn, group, self.offsets) and group.is_over:
-                turn.out.records.extend(group.tombstones())
+            if group.keeps_offsets and offsets.expire(ctx, group, self.offsets) and group.is_over:
+                ctx.out.records.extend(group.tombstones())
 
-    # --- groups as a whole -------------------------------------------------------------------------------------------
+    # --- ListGroups and DeleteGroups ---------------------------------------------------------------------------------
 
     def _list(self, _turn: Turn, command: ListGroups) -> list[ListedGroup]:
-        """Filters are names in any case; states may have blanks around them. An unknown name finds nothing."""
+        """List the matching groups. Filters ignore case, states are trimmed, and unknown names match nothing."""
         types = {name.lower() for name in command.types}
-        # Kafka calls the state NotReady so where it is asked for.
+        # In a filter, Kafka spells the state NotReady as not_ready.
         states = {state.strip().lower().replace("not_ready", "notready") for state in command.states}
         return [
             ListedGroup(group_id, group.protocol, group.state.value, group.group_type)
@@ -237,13 +240,13 @@ class GroupMachine:
             and (not states or group.state.value.lower() in states)
         ]
 
-    def _delete_group(self, turn: Turn, command: DeleteGroup) -> ErrorCode:
-        """DeleteGroups (KIP-229): an empty group with all its offsets."""
+    def _delete_group(self, ctx: Turn, command: DeleteGroup) -> ErrorCode:
+        """Delete an empty group and its offsets (KIP-229)."""
         group = self.groups.get(command.group_id)
         if group is None:
             return ErrorCode.GROUP_ID_NOT_FOUND
         if not group.is_empty:
             return ErrorCode.NON_EMPTY_GROUP
-        turn.out.records.extend(self.offsets.tombstones(command.group_id))
-        turn.out.records.extend(group.tombstones())
+        ctx.out.records.extend(self.offsets.tombstones(command.group_id))
+        ctx.out.records.extend(group.tombstones())
         return ErrorCode.NONE

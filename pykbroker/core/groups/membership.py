@@ -1,11 +1,14 @@
-"""Who is in a group, and how far: members, epochs, ids, sessions and static members of all types but the classic one.
+"""Members, epochs, sessions and static membership of *modern* groups: consumer, share and streams groups.
 
-The *group epoch* grows when members or what they work on change. A *target assignment* is computed for it, and each member
-gets there by its own heartbeats; while it does, it stays in its own *member epoch*.
+The *group epoch* increases when the membership or the subscriptions change. The coordinator computes a *target
+assignment* for that epoch. Each member *reconciles* its current assignment with the target through its heartbeats, and
+its *member epoch* shows how far it is (KIP-848).
 
-Groups change by records alone. A decision takes several steps, each of which needs to see what the one before it changed. So
-it works on a `GroupDraft`, a copy to which its records are applied, and which is then forgotten. So that a copy costs
-little, what stands inside the dicts of a group is replaced and never changed.
+Durable state changes only through records, but each step of a decision must see the records of the earlier steps. So a
+decision works on a `GroupDraft`, which applies them to a temporary copy of the group. That copy is shallow, so the
+values in a group's dicts must be replaced and never mutated.
+
+Kafka counterparts: ModernGroup, GroupMetadataManager.
 """
 
 from __future__ import annotations
@@ -23,12 +26,12 @@ from pykbroker.core.groups.turn import SESSION, Turn, session_timer
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-JOINS, LEAVES, LEFT_FOR_A_WHILE = 0, -1, -2  # member epochs; a static member may say that it will be back
-# What a member has a time for, beside its session: to give something back, and, if it speaks the classic protocol, to join
-# again and to ask for its assignment.
-REVOCATION, JOIN, SYNC = "revocation", "late join", "late sync"
+JOINS, LEAVES, LEFT_FOR_A_WHILE = 0, -1, -2  # Special member epochs in a heartbeat.
+# The kinds of timeout besides the session: for revoking an assignment, and for a classic member's JoinGroup and
+# SyncGroup.
+REVOCATION, JOIN, SYNC = "revocation", "JoinGroup", "SyncGroup"
 NOTHING: Mapping[Any, Any] = {}
-AT_ONCE = 1_000  # partitions, topics and members that are looked at while others wait: some milliseconds
+AT_ONCE = 1_000  # Partitions, topics and members per decision on the event loop: a few milliseconds.
 
 Metadata = TypeVar("Metadata")
 Target = TypeVar("Target")
@@ -36,57 +39,61 @@ Current = TypeVar("Current")
 
 
 class Later(Exception):
-    """The decision takes too long for the event loop (decisions.py)."""
+    """The decision is too expensive for the event loop and must run in a worker thread (decisions.py)."""
 
 
 class GroupEpoch(NamedTuple):
-    """metadata_hash: of the topics that the group reads, as they were at this epoch; 0: there are none."""
+    """The group epoch, with the metadata hash of the subscribed topics at that epoch (0 if there are none)."""
 
     epoch: int
     metadata_hash: int = 0
 
 
 class TargetEpoch(NamedTuple):
-    """computed_ms: when the target assignment was computed; 0: the next may be at any time (KIP-1263)."""
+    """The assignment epoch and the time of its computation. With a time of 0, the next one need not wait (KIP-1263)."""
 
     epoch: int
     computed_ms: int = 0
 
 
 class MemberState(IntEnum):
-    """How far a member is on its way to its target assignment."""
+    """A member's progress towards its target assignment."""
 
-    STABLE = 0  # it has all that it is to have in its epoch
-    UNREVOKED = 1  # it has to give something back before it gets into the next epoch
-    UNRELEASED = 2  # it waits for what others have still
-    UNKNOWN = 126  # of a newer Kafka
+    STABLE = 0  # It has its full assignment for its epoch.
+    UNREVOKED = 1  # It must revoke part of its assignment before it moves to the next epoch.
+    UNRELEASED = 2  # It waits for other members to revoke part of its target.
+    UNKNOWN = 126  # A newer Kafka wrote the state.
 
 
 class GroupState(Enum):
-    """The value is the name that people see."""
+    """The state of a modern group. The value is the name that clients see."""
 
-    EMPTY = "Empty"  # no members; it lives on for what it has done
-    NOT_READY = "NotReady"  # topics are missing, or have wrong numbers of partitions
-    ASSIGNING = "Assigning"  # the target assignment is older than the group epoch
-    RECONCILING = "Reconciling"  # members are on their way to it
+    EMPTY = "Empty"
+    NOT_READY = "NotReady"  # Topics are missing or have the wrong partition count.
+    ASSIGNING = "Assigning"  # The target assignment is older than the group epoch.
+    RECONCILING = "Reconciling"  # Some members have not reached their target.
     STABLE = "Stable"
 
 
 class GroupReader(NamedTuple, Generic[Metadata, Current]):
-    """metadata: what it says of itself. current: what it has, and in which epoch."""
+    """A member's metadata from its heartbeats, and its current assignment with the member epoch."""
 
     metadata: Metadata
     current: Current
 
 
 class MemberGroup(Group, Generic[Metadata, Target, Current]):
-    """targets: what members are to have. static_ids: instance id -> member id. volatile: what ends with the process, a named
-    tuple. changes: how many there were.
+    """The state that consumer, share and streams groups have in common.
 
-    A type says how it begins (first_epoch) and what a member has that has said, is to have, and has nothing.
+    A subclass defines the empty values `no_metadata`, `no_target` and `no_current`.
+
+    Attributes:
+        static_ids: The member ID for each instance ID.
+        volatile: A named tuple with the state that is not stored.
+        version: The number of records applied.
     """
 
-    first_epoch: Any = GroupEpoch(1)  # in which nothing was decided yet; it is not stored
+    first_epoch: Any = GroupEpoch(1)  # The epoch of a new group. It is never stored.
     no_metadata: Metadata
     no_target: Target
     no_current: Current
@@ -102,20 +109,20 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
         self.changes = 0
 
     def copy(self) -> Self:
-        """One that can change while this one does not."""
-        made = type(self).__new__(type(self))
+        """Return a copy to which records can be applied without affecting this group."""
+        clone = type(self).__new__(type(self))
         for name, value in self.__dict__.items():
-            made.__dict__[name] = value.copy() if type(value) is dict else value
-        return made
+            clone.__dict__[name] = value.copy() if type(value) is dict else value
+        return clone
 
     # --- records -----------------------------------------------------------------------------------------------------
 
     def apply(self, record: PartRecord) -> None:
-        """All but the tombstone of the group itself."""
+        """Apply any record except the tombstone of the group itself."""
         self.changes += 1
         _, part, _, name, stored = record
         if part == CURRENT:
-            # A log that was compacted may tell what a member has before it tells who that is.
+            # In a compacted log, a member's assignment may precede its metadata.
             old = self.members.get(name)
             current = self.no_current if stored is None else stored
             if old is not None or current != self.no_current:
@@ -148,7 +155,7 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
         self.member_changed(member_id, old, new)
 
     def apply_other(self, part: str, name: str, stored: Any) -> None:
-        """A part that only this type has."""
+        """Apply a record that only this group type has."""
         raise AssertionError(f"a {self.group_type} group has no {part}")
 
     def member_changed(
@@ -157,10 +164,10 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
         old: GroupReader[Metadata, Current] | None,
         new: GroupReader[Metadata, Current] | None,
     ) -> None:
-        """For what the type counts."""
+        """Update the subclass's indexes after a member was added, changed or removed."""
 
     def tombstones(self) -> Iterator[PartRecord]:
-        """Kafka expects them in this order."""
+        """Yield the tombstones in the order that Kafka requires."""
         for part, names in (
             (CURRENT, self.members),
             (TARGET, self.targets),
@@ -173,10 +180,10 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
                 yield PartRecord(self.group_type, part, self.group_id, name, None)
 
     def other_parts(self) -> Iterator[tuple[str, Any]]:
-        """Parts that only this type has, with the names of each."""
+        """Yield each part that only this group type has, with the names of its records."""
         yield from ()
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     @property
     def state(self) -> GroupState:
@@ -199,81 +206,87 @@ class MemberGroup(Group, Generic[Metadata, Target, Current]):
         return self.targets.get(member_id, self.no_target)
 
     def has_all(self, _current: Current, _owned: Any) -> bool:
-        """Whether a member that says that it owns this has all of it still."""
+        """Return whether everything that the member claims to own is in its current assignment."""
         return True
 
     def is_replaceable(self, member: GroupReader[Metadata, Any]) -> bool:
-        """By another one that is the same instance."""
+        """Return whether a new member with the same instance ID may replace this one."""
         return bool(member.current.epoch == LEFT_FOR_A_WHILE)
 
 
-def put(rows: dict[str, Any], name: str, value: Any) -> None:
-    """None is for what is gone."""
+def put(entries: dict[str, Any], name: str, value: Any) -> None:
+    """Set an entry, or delete it if the value is None."""
     if value is None:
-        rows.pop(name, None)
+        entries.pop(name, None)
     else:
-        rows[name] = value
+        entries[name] = value
 
 
 AnyGroup = TypeVar("AnyGroup", bound=MemberGroup[Any, Any, Any])
 
 
 class GroupDraft(Generic[AnyGroup]):
-    """One decision about a group in the making. before: the group as it is. volatile: what is to be the group's own if the
-    decision is taken. rules, settings: of the type, and in force for the group. ticket: of who has asked. is_beside: nobody
-    else waits for it.
+    """A decision in progress, together with a view of the group that includes the records written so far.
+
+    Attributes:
+        before: The unchanged group.
+        volatile: The group's volatile state if the decision succeeds.
+        rules: The broker-level settings of the group type.
+        settings: The group's effective settings.
     """
 
     def __init__(
         self,
-        turn: Turn,
+        ctx: Turn,
         group: AnyGroup,
         image: ClusterImage,
         rules: Any,
         ticket: Ticket | None = None,
         is_beside: bool = False,
     ) -> None:
-        self.turn, self.out, self.now_ms = turn, turn.out, turn.now_ms
+        self.turn, self.out, self.now_ms = ctx, ctx.out, ctx.now_ms
         self.image = image
         self.rules = rules
         self.settings = rules.of(image, group.group_id)
         self.before = self._group = group
         self.volatile = group.volatile
         self.ticket = ticket
-        self._unseen: list[PartRecord] = []
-        self._is_beside = is_beside
+        self._unapplied: list[PartRecord] = []
+        self._is_offloaded = is_beside
 
     @property
     def group(self) -> AnyGroup:
-        """As it stands after what was written. What nobody looks at any more costs no copy."""
-        if self._unseen:
+        """The group with all written records applied. It is copied only if it is read after a write."""
+        if self._unapplied:
             if self._group is self.before:
                 self._group = self.before.copy()
-            for record in self._unseen:
+            for record in self._unapplied:
                 self._group.apply(record)
-            self._unseen.clear()
+            self._unapplied.clear()
         return self._group
 
     def looks_at(self, count: int) -> None:
-        """So many things follow. Raises: Later if these are too many."""
-        if count > AT_ONCE and not self._is_beside:
+        """Raise `NeedsOffload` if processing `count` items would block the event loop."""
+        if count > AT_ONCE and not self._is_offloaded:
             raise Later
 
     def write(self, part: str, stored: Any, name: str = "") -> None:
-        """stored: None deletes it."""
+        """Write a record, or a tombstone if `stored` is None."""
         record = PartRecord(self.before.group_type, part, self.before.group_id, name, stored)
-        self._unseen.append(record)
+        self._unapplied.append(record)
         self.out.records.append(record)
 
     def note(self, **changes: Any) -> None:
-        """Fields of `volatile` that are others now."""
         self.volatile = self.volatile._replace(**changes)
 
     # --- epochs ------------------------------------------------------------------------------------------------------
 
     def begin_epoch(self, **changes: Any) -> None:
-        """The next one. changes: of what is stored with it. Without members there is nothing to compute, and whoever comes
-        next need not wait for the interval."""
+        """Increment the group epoch, and store `changes` with it.
+
+        An empty group has nothing to assign, so its assignment epoch follows at once, and the next member does not wait
+        for the assignment interval.
+        """
         epoch = self.group.epoch._replace(epoch=self.group.epoch.epoch + 1, **changes)
         self.write(EPOCH, epoch)
         if not self.group.members:
@@ -285,19 +298,19 @@ class GroupDraft(Generic[AnyGroup]):
 
     @property
     def has_to_wait(self) -> bool:
-        """The last target assignment was computed only just now."""
+        """Whether the last target assignment is too recent to compute another."""
         computed_ms = self.group.target_epoch.computed_ms
         return bool(computed_ms) and 0 <= self.now_ms - computed_ms < self.settings.assignment_interval_ms
 
-    def write_targets(self, found: Mapping[str, Any], computed_ms: int) -> None:
-        """For the group's epoch. computed_ms: from when on the next assignment has to wait."""
+    def write_targets(self, targets: Mapping[str, Any], computed_ms: int) -> None:
+        """Write the target assignment for the group epoch. The assignment interval starts at `computed_ms`."""
         group, epoch = self.group, self.group.epoch.epoch
-        changed = [member_id for member_id, target in found.items() if target != group.target(member_id)]
+        changed = [member_id for member_id, target in targets.items() if target != group.target(member_id)]
         for member_id in changed:
-            self.write(TARGET, found[member_id], member_id)
+            self.write(TARGET, targets[member_id], member_id)
         self.write(TARGET_EPOCH, TargetEpoch(epoch, computed_ms))
         self.out.notes.append(
-            f"group {group.group_id} has a new assignment for epoch {epoch}, which changes it for {len(changed)} members"
+            f"Group {group.group_id} has a new target assignment for epoch {epoch}: {len(changed)} members changed"
         )
 
     # --- members -----------------------------------------------------------------------------------------------------
@@ -305,7 +318,10 @@ class GroupDraft(Generic[AnyGroup]):
     def admit(
         self, member_id: str, epoch: int, instance_id: str | None = None, owned: Any = None
     ) -> GroupReader[Any, Any] | None:
-        """Who sends a heartbeat, as it stands; None for a new member. owned: what it says that it has. Raises: ApiError."""
+        """Validate the sender of a heartbeat and return its state, or None if it is a new member.
+
+        A rejoining static member replaces its predecessor. `owned` is the assignment that the member reports.
+        """
         group = self.group
         if epoch != JOINS:
             member = self.identified(member_id, instance_id)
@@ -319,34 +335,35 @@ class GroupDraft(Generic[AnyGroup]):
         if former_id != member_id and not group.is_replaceable(former):
             raise ApiError(
                 ErrorCode.UNRELEASED_INSTANCE_ID,
-                f"the instance {instance_id} is member {former_id}, which has not left",
+                f"instance {instance_id} is still in use by member {former_id}, which must leave first",
             )
         if former_id != member_id or former.current.epoch == LEFT_FOR_A_WHILE:
             self.replace(former_id, member_id)
         return self.group.members[member_id]
 
     def check_room(self) -> None:
-        """Raises: ApiError GROUP_MAX_SIZE_REACHED."""
-        most = self.rules.max_size
-        if len(self.group.members) >= most:
+        """Raise GROUP_MAX_SIZE_REACHED if the group is full."""
+        max_size = self.rules.max_size
+        if len(self.group.members) >= max_size:
             raise ApiError(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
-                f"group {self.group.group_id} has {most} members, and may not have more",
+                f"group {self.group.group_id} has reached its maximum size of {max_size} members",
             )
 
     def identified(self, member_id: str, instance_id: str | None) -> GroupReader[Any, Any]:
-        """Raises: ApiError UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID."""
+        """Return the member, or raise UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID."""
         group = self.group
         if instance_id is not None:
             owner = group.static_ids.get(instance_id)
             if owner is None:
                 raise ApiError(
-                    ErrorCode.UNKNOWN_MEMBER_ID, f"group {group.group_id} has no instance {instance_id}"
+                    ErrorCode.UNKNOWN_MEMBER_ID,
+                    f"group {group.group_id} has no static member with instance ID {instance_id}",
                 )
             if owner != member_id:
                 raise ApiError(
                     ErrorCode.FENCED_INSTANCE_ID,
-                    f"the instance {instance_id} is member {owner} now, not {member_id}",
+                    f"member {member_id} is fenced: instance {instance_id} belongs to member {owner}",
                 )
         member = group.members.get(member_id)
         if member is None:
@@ -354,19 +371,22 @@ class GroupDraft(Generic[AnyGroup]):
         return member
 
     def _check_epoch(self, current: Any, epoch: int, owned: Any) -> None:
-        """The epoch before is taken, too, as long as the member owns nothing that it lost since: the answer with the new one
-        may not have reached it. Raises: ApiError FENCED_MEMBER_EPOCH."""
+        """Raise FENCED_MEMBER_EPOCH unless the epoch is current.
+
+        The previous epoch is also accepted if the member owns only what it is still assigned, because the response with
+        the new epoch may have been lost.
+        """
         if epoch == current.epoch:
             return
         if epoch == current.previous_epoch and epoch < current.epoch and self.group.has_all(current, owned):
             return
         raise ApiError(
             ErrorCode.FENCED_MEMBER_EPOCH,
-            f"the member is in epoch {current.epoch}, not {epoch}; it has to give up what it has, and join again",
+            f"the member epoch is {current.epoch}, not {epoch}; the member must abandon its assignment and rejoin",
         )
 
     def replace(self, former_id: str, member_id: str) -> None:
-        """A static member comes back, mostly under another member id, and has what it had."""
+        """Transfer the state of a static member to its successor, which usually has a new member ID."""
         (metadata, current), target = self.group.members[former_id], self.group.target(former_id)
         self.remove(former_id)
         self.write(MEMBER, metadata, member_id)
@@ -374,53 +394,55 @@ class GroupDraft(Generic[AnyGroup]):
         self.write(CURRENT, current._replace(epoch=0, previous_epoch=0), member_id)
 
     def leave_for_a_while(self, member_id: str, assigned: Any) -> None:
-        """Nobody else gets what it has, until its session is over. assigned: all of it, of which its next self may commit
-        what this one has read."""
+        """Reserve a departing static member's assignment until its session expires.
+
+        The caller resets the assignment epochs in `assigned`, so that the successor can commit offsets for all of it.
+        """
         current = self.group.members[member_id].current
-        away = self.group.no_current._replace(
+        departed = self.group.no_current._replace(
             epoch=LEFT_FOR_A_WHILE, previous_epoch=current.previous_epoch, assigned=assigned
         )
-        self.write(CURRENT, away, member_id)
+        self.write(CURRENT, departed, member_id)
         self.has_done(REVOCATION, member_id)
 
     def remove(self, member_id: str) -> None:
-        """All that is stored of a member, and its timers."""
+        """Delete the member's records and cancel its timers."""
         for part in (CURRENT, TARGET, MEMBER):
             self.write(part, None, member_id)
-        for what in (SESSION, REVOCATION, JOIN, SYNC):
-            self.has_done(what, member_id)
+        for kind in (SESSION, REVOCATION, JOIN, SYNC):
+            self.has_done(kind, member_id)
 
     # --- timers ------------------------------------------------------------------------------------------------------
 
     def begin_session(self, member_id: str, timeout_ms: int | None = None) -> None:
-        """timeout_ms: None for that of the group."""
-        within_ms = self.settings.session_timeout_ms if timeout_ms is None else timeout_ms
-        self.out.timers.append(session_timer(self.before.group_id, member_id, within_ms))
+        """Restart the member's session timer, by default with the group's session timeout."""
+        delay_ms = self.settings.session_timeout_ms if timeout_ms is None else timeout_ms
+        self.out.timers.append(session_timer(self.before.group_id, member_id, delay_ms))
 
-    def expect(self, what: str, member_id: str, within_ms: int, epoch: int = -1) -> None:
-        """The member is out if it has not done that in time. epoch: only if it is still in that one."""
-        late = MemberIsLate(self.before.group_id, member_id, what, epoch)
-        self.out.timers.append(Timer((what, self.before.group_id, member_id), within_ms, late))
+    def expect(self, kind: str, member_id: str, delay_ms: int, epoch: int = -1) -> None:
+        """Start a timer that fences the member. If `epoch` is given, it applies only while the member has that epoch."""
+        timed_out = MemberIsLate(self.before.group_id, member_id, kind, epoch)
+        self.out.timers.append(Timer((kind, self.before.group_id, member_id), delay_ms, timed_out))
 
-    def has_done(self, what: str, member_id: str) -> None:
-        self.out.cancel((what, self.before.group_id, member_id))
+    def has_done(self, kind: str, member_id: str) -> None:
+        self.out.cancel((kind, self.before.group_id, member_id))
 
     def late_member(self, command: SessionExpired | MemberIsLate) -> str | None:
-        """Who is out by that."""
+        """Return the ID of the member to fence, or None if the timer is stale."""
         member = self.group.members.get(command.member_id)
-        why = "was not heard of for its session timeout"
+        reason = "its session expired"
         if isinstance(command, MemberIsLate):
             if member is not None and command.epoch not in (-1, member.current.epoch):
                 return None
-            why = f"is out of time ({command.what})"
+            reason = f"its {command.what} timed out"
         if member is None:
             return None
-        self.out.notes.append(f"group {command.group_id} goes on without {command.member_id}, which {why}")
+        self.out.notes.append(f"Removing member {command.member_id} from group {command.group_id}: {reason}")
         return command.member_id
 
 
 def begin_sessions(draft: GroupDraft[Any]) -> None:
-    """A new coordinator has found the group: sessions begin now, and the time for what was to be given back."""
+    """Start the session and revocation timers of all members of a loaded group."""
     for member_id, (metadata, current) in draft.group.members.items():
         classic = getattr(metadata, "classic", None)
         draft.begin_session(member_id, classic and classic.session_timeout_ms)

@@ -1,8 +1,7 @@
-"""Committed offsets: commit, fetch, delete, expire (Kafka: OffsetMetadataManager).
+"""Commits, fetches, deletes and expires offsets. Kafka counterpart: OffsetMetadataManager.
 
-Offsets are kept by group, topic and partition, and change by records alone. A group that only commits (a consumer without
-group management, an administrator's tool) comes into being by its first offset and is a *simple* group: Empty, without a
-protocol type.
+A commit for an unknown group, from an admin client or a consumer without group management, creates a *simple* group: an
+empty classic group without a protocol type.
 """
 
 from __future__ import annotations
@@ -25,43 +24,43 @@ from pykbroker.core.groups.stored_sizes import OffsetSizes
 from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
-NEVER_MS = 2**63 - 1  # the last timestamp that a record holds
-TopicOffsets = dict[str, dict[int, StoredOffset]]  # of one group: topic -> partition -> offset
+NEVER_MS = 2**63 - 1
+TopicOffsets = dict[str, dict[int, StoredOffset]]  # Keyed by topic, then by partition.
 
 
 class Offsets:
-    """All committed offsets of a shard, by group. pending: what open transactions will commit."""
+    """The committed offsets of a coordinator shard, and the pending offsets of open transactions."""
 
     def __init__(self) -> None:
         self.by_group: dict[str, TopicOffsets] = {}
         self.pending = PendingOffsets()
 
     def apply_pending(self, record: OffsetRecord, producer_id: int) -> None:
-        """The record counts when that producer's transaction is committed."""
+        """Apply a record that takes effect when the producer's transaction commits."""
         self.pending.add(record[:3], record.stored, producer_id)
 
     def end_transaction(self, producer_id: int, committed: bool) -> None:
         if committed:
-            for place, stored in self.pending.end(producer_id):
-                self._put(place, stored)
+            for key, stored in self.pending.end(producer_id):
+                self._put(key, stored)
         else:
             self.pending.abort(producer_id)
 
     def apply(self, record: OffsetRecord) -> None:
-        place, stored = record[:3], record.stored
+        key, stored = record[:3], record.stored
         if stored is not None:
-            self.pending.overtake(place)
-            self._put(place, stored)
+            self.pending.overtake(key)
+            self._put(key, stored)
         else:
-            self.pending.drop(place)
-            self._remove(place)
+            self.pending.drop(key)
+            self._remove(key)
 
-    def _put(self, place: GroupPartition, stored: StoredOffset) -> None:
-        group_id, topic, partition = place
+    def _put(self, key: GroupPartition, stored: StoredOffset) -> None:
+        group_id, topic, partition = key
         self.by_group.setdefault(group_id, {}).setdefault(topic, {})[partition] = stored
 
-    def _remove(self, place: GroupPartition) -> None:
-        group_id, topic, partition = place
+    def _remove(self, key: GroupPartition) -> None:
+        group_id, topic, partition = key
         topics = self.by_group.get(group_id)
         if topics is None or topic not in topics:
             return
@@ -75,7 +74,7 @@ class Offsets:
         return self.by_group.get(group_id, {})
 
     def tombstones(self, group_id: str, topics: Iterable[str] | None = None) -> Iterator[OffsetRecord]:
-        """Delete all that a group has committed, or that of some topics."""
+        """Yield tombstones for the group's committed and pending offsets, optionally only for some topics."""
         for topic, partitions in self.of(group_id).items():
             if topics is None or topic in topics:
                 for partition in partitions:
@@ -88,60 +87,60 @@ class Offsets:
 # --- commit -----------------------------------------------------------------------------------------------------------
 
 
-def write(turn: Turn, command: CommitOffsets) -> CommitResult:
-    """Of a client that may commit."""
-    rules = turn.rules
-    most = rules.max_batch_bytes()
+def write(ctx: Turn, command: CommitOffsets) -> CommitResult:
+    """Write the offsets of a commit that the group has already validated."""
+    rules = ctx.rules
+    max_bytes = rules.max_batch_bytes()
     sizes = OffsetSizes(command.group_id, has_expiry=command.retention_ms != -1)
     results: list[ErrorCode] = []
     records: list[OffsetRecord] = []
-    expires_ms = -1 if command.retention_ms == -1 else min(turn.now_ms + command.retention_ms, NEVER_MS)
-    for asked in command.offsets:
-        metadata = asked.metadata or ""
+    expires_ms = -1 if command.retention_ms == -1 else min(ctx.now_ms + command.retention_ms, NEVER_MS)
+    for offset in command.offsets:
+        metadata = offset.metadata or ""
         if len(metadata) > rules.offset_metadata_max_bytes:
             results.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
             continue
         results.append(ErrorCode.NONE)
-        records.append(record_for(turn, command.group_id, asked, metadata, expires_ms))
-        sizes.add(asked.topic, metadata)
-        if sizes.total > most:
+        records.append(record_for(ctx, command.group_id, offset, metadata, expires_ms))
+        sizes.add(offset.topic, metadata)
+        if sizes.total > max_bytes:
             return ErrorCode.INVALID_COMMIT_OFFSET_SIZE
     if command.producer is None:
-        turn.out.records.extend(records)
+        ctx.out.records.extend(records)
     elif records:
-        turn.out.batches.append(TransactionBatch(command.producer, tuple(records)))
+        ctx.out.batches.append(TransactionBatch(command.producer, tuple(records)))
     return results
 
 
 def record_for(
-    turn: Turn, group_id: str, asked: OffsetToCommit, metadata: str, expires_ms: int
+    ctx: Turn, group_id: str, offset: OffsetToCommit, metadata: str, expires_ms: int
 ) -> OffsetRecord:
-    committed_ms = turn.now_ms if asked.timestamp_ms == -1 else asked.timestamp_ms
-    stored = StoredOffset(asked.offset, asked.leader_epoch, metadata, committed_ms, expires_ms)
-    return OffsetRecord(group_id, asked.topic, asked.partition, stored)
+    committed_ms = ctx.now_ms if offset.timestamp_ms == -1 else offset.timestamp_ms
+    stored = StoredOffset(offset.offset, offset.leader_epoch, metadata, committed_ms, expires_ms)
+    return OffsetRecord(group_id, offset.topic, offset.partition, stored)
 
 
 # --- fetch ------------------------------------------------------------------------------------------------------------
 
 
 def fetch(offsets: Offsets, command: FetchOffsets) -> list[FetchedOffset]:
-    """An unknown group is one that has committed nothing."""
+    """Return the requested offsets. An unknown group is treated as one without offsets."""
     committed = offsets.of(command.group_id)
-    asked = command.topics
-    if asked is None:
-        asked = tuple((topic, tuple(partitions)) for topic, partitions in committed.items())
-    found: list[FetchedOffset] = []
-    for topic, wanted in asked:
+    topics = command.topics
+    if topics is None:
+        topics = tuple((topic, tuple(partitions)) for topic, partitions in committed.items())
+    results: list[FetchedOffset] = []
+    for topic, requested in topics:
         partitions = committed.get(topic, {})
-        for partition in wanted:
+        for partition in requested:
             stored = partitions.get(partition)
             if command.requires_stable and (command.group_id, topic, partition) in offsets.pending:
-                found.append(FetchedOffset(topic, partition, is_unstable=True))
+                results.append(FetchedOffset(topic, partition, is_unstable=True))
             elif stored is None:
-                found.append(FetchedOffset(topic, partition))
+                results.append(FetchedOffset(topic, partition))
             else:
-                found.append(fetched(topic, partition, stored))
-    return found
+                results.append(fetched(topic, partition, stored))
+    return results
 
 
 def fetched(topic: str, partition: int, stored: StoredOffset) -> FetchedOffset:
@@ -151,8 +150,8 @@ def fetched(topic: str, partition: int, stored: StoredOffset) -> FetchedOffset:
 # --- delete and expire ------------------------------------------------------------------------------------------------
 
 
-def delete(turn: Turn, group: Group, offsets: Offsets, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
-    """OffsetDelete (KIP-496): not for topics that the group reads; if nobody knows these, only when it is empty."""
+def delete(ctx: Turn, group: Group, offsets: Offsets, command: DeleteOffsets) -> ErrorCode | list[ErrorCode]:
+    """Delete the offsets of topics that the group does not subscribe to (KIP-496)."""
     if group.hides_topics:
         return ErrorCode.NON_EMPTY_GROUP
     committed = offsets.of(command.group_id)
@@ -163,32 +162,32 @@ def delete(turn: Turn, group: Group, offsets: Offsets, command: DeleteOffsets) -
             continue
         results.append(ErrorCode.NONE)
         for partition in partitions:
-            place = command.group_id, topic, partition
-            if partition in committed.get(topic, {}) or place in offsets.pending:
-                turn.out.records.append(OffsetRecord(command.group_id, topic, partition, None))
+            key = command.group_id, topic, partition
+            if partition in committed.get(topic, {}) or key in offsets.pending:
+                ctx.out.records.append(OffsetRecord(command.group_id, topic, partition, None))
     return results
 
 
-def expire(turn: Turn, group: Group, offsets: Offsets) -> bool:
-    """Tombstones for what a group no longer needs (KIP-211). True if nothing of it is left."""
+def expire(ctx: Turn, group: Group, offsets: Offsets) -> bool:
+    """Write tombstones for the group's expired offsets (KIP-211), and return whether no offsets remain."""
     group_id = group.group_id
     if offsets.pending.of(group_id):
         return False
-    all_gone = True
+    all_expired = True
     for topic, partitions in offsets.of(group_id).items():
         is_used = group.uses_offsets_of(topic)
         for partition, stored in partitions.items():
             since_ms = group.unused_since_ms
             if is_used or not is_expired(
-                turn, stored, stored.commit_timestamp_ms if since_ms == -1 else since_ms
+                ctx, stored, stored.commit_timestamp_ms if since_ms == -1 else since_ms
             ):
-                all_gone = False
+                all_expired = False
             else:
-                turn.out.records.append(OffsetRecord(group_id, topic, partition, None))
-    return all_gone
+                ctx.out.records.append(OffsetRecord(group_id, topic, partition, None))
+    return all_expired
 
 
-def is_expired(turn: Turn, stored: StoredOffset, base_ms: int) -> bool:
+def is_expired(ctx: Turn, stored: StoredOffset, base_ms: int) -> bool:
     if stored.expire_timestamp_ms != -1:
-        return turn.now_ms >= stored.expire_timestamp_ms
-    return turn.now_ms - base_ms >= turn.rules.offsets_retention_ms
+        return ctx.now_ms >= stored.expire_timestamp_ms
+    return ctx.now_ms - base_ms >= ctx.rules.offsets_retention_ms

@@ -1,7 +1,8 @@
-"""Offsets that open transactions will commit, by place: a thousand transactions at work cost a commit no more than one.
+"""The offsets of open transactions, indexed so that the cost of a commit does not grow with their number.
 
-Each place notes what every producer has written for it, numbered in the order of the log. What is committed for a place
-overtakes all that stands before it in the log: those transactions go on, but their end changes nothing there.
+For each group and partition, the index holds every producer's offset with a sequence number in log order. A committed
+offset *supersedes* the pending offsets that precede it in the log. Their transactions continue, but no longer change
+that partition's offset when they commit.
 """
 
 from __future__ import annotations
@@ -10,69 +11,65 @@ from collections.abc import Collection, Iterator
 
 from pykbroker.core.groups.records import StoredOffset
 
-GroupPartition = tuple[str, str, int]  # group, topic, partition
+GroupPartition = tuple[str, str, int]  # Group ID, topic and partition.
 
 
 class PendingOffsets:
-    """_written: group -> (topic, partition) -> producer id -> number and offset, None for one that was overtaken.
-    _places: those of each producer.
-    """
-
     def __init__(self) -> None:
-        self._written: dict[str, dict[tuple[str, int], dict[int, tuple[int, StoredOffset | None]]]] = {}
-        self._places: dict[int, dict[GroupPartition, None]] = {}
-        self._count = 0
+        # Group -> (topic, partition) -> producer ID -> (sequence number, offset or None if superseded).
+        self._pending: dict[str, dict[tuple[str, int], dict[int, tuple[int, StoredOffset | None]]]] = {}
+        self._keys_by_producer: dict[int, dict[GroupPartition, None]] = {}
+        self._last_sequence = 0
 
-    def add(self, place: GroupPartition, stored: StoredOffset | None, producer_id: int) -> None:
-        group_id, topic, partition = place
-        self._count += 1
-        written = self._written.setdefault(group_id, {}).setdefault((topic, partition), {})
-        written[producer_id] = self._count, stored
-        self._places.setdefault(producer_id, {})[place] = None
+    def add(self, key: GroupPartition, stored: StoredOffset | None, producer_id: int) -> None:
+        group_id, topic, partition = key
+        self._last_sequence += 1
+        by_producer = self._pending.setdefault(group_id, {}).setdefault((topic, partition), {})
+        by_producer[producer_id] = self._last_sequence, stored
+        self._keys_by_producer.setdefault(producer_id, {})[key] = None
 
     def end(self, producer_id: int) -> Iterator[tuple[GroupPartition, StoredOffset]]:
-        """Forget the producer's transaction; what it commits, if it does. To be taken to its end."""
-        for place in self._places.pop(producer_id, ()):
-            number, stored = self._written[place[0]][place[1:]].pop(producer_id)
+        """Remove the producer's transaction and yield the offsets that it commits. The caller must exhaust the iterator."""
+        for key in self._keys_by_producer.pop(producer_id, ()):
+            sequence, stored = self._pending[key[0]][key[1:]].pop(producer_id)
             if stored is not None:
-                self._overtake(place, number)
-                yield place, stored
-            self._forget_if_empty(place)
+                self._supersede_before(key, sequence)
+                yield key, stored
+            self._forget_if_empty(key)
 
     def abort(self, producer_id: int) -> None:
-        for place in self._places.pop(producer_id, ()):
-            del self._written[place[0]][place[1:]][producer_id]
-            self._forget_if_empty(place)
+        for key in self._keys_by_producer.pop(producer_id, ()):
+            del self._pending[key[0]][key[1:]][producer_id]
+            self._forget_if_empty(key)
 
-    def overtake(self, place: GroupPartition) -> None:
-        """Something is committed for the place now, apart from these transactions."""
-        if place in self:
-            self._overtake(place, self._count + 1)
+    def overtake(self, key: GroupPartition) -> None:
+        """Supersede all pending offsets of the partition after a non-transactional commit."""
+        if key in self:
+            self._supersede_before(key, self._last_sequence + 1)
 
-    def _overtake(self, place: GroupPartition, number: int) -> None:
-        written = self._written[place[0]][place[1:]]
-        for producer_id, (before, _) in written.items():
-            if before < number:
-                written[producer_id] = before, None
+    def _supersede_before(self, key: GroupPartition, sequence: int) -> None:
+        by_producer = self._pending[key[0]][key[1:]]
+        for producer_id, (other_sequence, _) in by_producer.items():
+            if other_sequence < sequence:
+                by_producer[producer_id] = other_sequence, None
 
-    def drop(self, place: GroupPartition) -> None:
-        """The place is deleted, and whatever was to be committed there."""
-        if place in self:
-            for producer_id in self._written[place[0]].pop(place[1:]):
-                del self._places[producer_id][place]
-            if not self._written[place[0]]:
-                del self._written[place[0]]
+    def drop(self, key: GroupPartition) -> None:
+        """Discard all pending offsets of the partition, because its offset was deleted."""
+        if key in self:
+            for producer_id in self._pending[key[0]].pop(key[1:]):
+                del self._keys_by_producer[producer_id][key]
+            if not self._pending[key[0]]:
+                del self._pending[key[0]]
 
-    def _forget_if_empty(self, place: GroupPartition) -> None:
-        places = self._written[place[0]]
-        if not places[place[1:]]:
-            del places[place[1:]]
-            if not places:
-                del self._written[place[0]]
+    def _forget_if_empty(self, key: GroupPartition) -> None:
+        partitions = self._pending[key[0]]
+        if not partitions[key[1:]]:
+            del partitions[key[1:]]
+            if not partitions:
+                del self._pending[key[0]]
 
-    def __contains__(self, place: GroupPartition) -> bool:
-        return place[1:] in self._written.get(place[0], ())
+    def __contains__(self, key: GroupPartition) -> bool:
+        return key[1:] in self._pending.get(key[0], ())
 
     def of(self, group_id: str) -> Collection[tuple[str, int]]:
-        """Topics and partitions."""
-        return self._written.get(group_id, {}).keys()
+        return self._pending.get(group_id, {}).keys()

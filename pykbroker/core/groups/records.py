@@ -1,10 +1,13 @@
-"""What a group coordinator writes into __consumer_offsets, as values, and their form as Kafka's keys and values.
+"""The records of __consumer_offsets, and their encoding in Kafka's format.
 
-A record's key begins with its kind, an int16: 0 and 1 are offsets, 2 is a classic group as a whole. A group of another type
-is several records, so that a heartbeat writes only what it changes; the form of each part stands in the folder of the type
-(group_types.py). Unknown kinds are passed over. A value begins with its version: offsets are written as version 3, or 1
-where an old client gave its own retention; classic groups as version 3, as Kafka 3.9 writes it and every Kafka since 2.3 can
-read it.
+A key starts with its record type, an int16: 0 and 1 are offsets, and 2 is a whole classic group. A modern group is
+stored in *parts* with one record each, so that a heartbeat writes only what it changes. The package of each group type
+defines the formats of its parts (group_types.py). Unknown record types are skipped.
+
+A value starts with its version. Offsets use version 3, or 1 if an old client specified a retention time. Classic groups
+use version 3, which Kafka 3.9 writes and every Kafka since 2.3 reads.
+
+Kafka counterparts: GroupCoordinatorRecordHelpers, GroupCoordinatorRecordSerde.
 """
 
 from __future__ import annotations
@@ -23,19 +26,15 @@ GROUP_KIND = 2
 OFFSET_VALUE = 3
 OFFSET_VALUE_WITH_EXPIRY = 1
 GROUP_VALUE = 3
-PART_VALUE = 0  # of every other kind
+PART_VALUE = 0
 
-# Parts that groups of each type have. Some have more.
+# The parts that every modern group has. Each member has three: its metadata, target assignment and current assignment.
 EPOCH, TARGET_EPOCH = "epoch", "target epoch"
-MEMBER, TARGET, CURRENT = (
-    "member",
-    "target",
-    "current",
-)  # what a member says of itself, what it is to have, and what it has
+MEMBER, TARGET, CURRENT = "member", "target", "current"
 
 
 class StoredOffset(NamedTuple):
-    """An offset as it is kept. leader_epoch -1: unknown. expire_timestamp_ms -1: by offsets.retention.minutes."""
+    """A committed offset. If `expire_timestamp_ms` is -1, `offsets.retention.minutes` applies."""
 
     offset: int
     leader_epoch: int
@@ -45,7 +44,7 @@ class StoredOffset(NamedTuple):
 
 
 class OffsetRecord(NamedTuple):
-    """`stored` None: the offset is deleted (a tombstone)."""
+    """An offset commit, or a tombstone if `stored` is None."""
 
     group_id: str
     topic: str
@@ -54,7 +53,7 @@ class OffsetRecord(NamedTuple):
 
 
 class StoredMember(NamedTuple):
-    """subscription: the member's metadata for the protocol in use."""
+    """A member of a classic group. `subscription` is its metadata for the selected protocol."""
 
     member_id: str
     instance_id: str | None
@@ -67,7 +66,7 @@ class StoredMember(NamedTuple):
 
 
 class StoredGroup(NamedTuple):
-    """One generation of a group. state_timestamp_ms: when it got into its state, -1 unknown. No members: it is empty."""
+    """One generation of a classic group. `state_timestamp_ms` is the time of the last state change, or -1."""
 
     protocol_type: str
     generation: int
@@ -78,7 +77,7 @@ class StoredGroup(NamedTuple):
 
 
 class GroupRecord(NamedTuple):
-    """A classic group. `stored` None: it is deleted (a tombstone)."""
+    """A classic group, or a tombstone if `stored` is None."""
 
     group_id: str
     stored: StoredGroup | None
@@ -89,8 +88,10 @@ class GroupRecord(NamedTuple):
 
 
 class PartRecord(NamedTuple):
-    """One part of a group of the type. name: of the member or whatever else there are several of. `stored` None: it is
-    deleted, and the whole group with its EPOCH."""
+    """One part of a modern group, or a tombstone if `stored` is None. The tombstone of `EPOCH` deletes the group.
+
+    `name` distinguishes records of the same part: it is a member ID, a regular expression, or "".
+    """
 
     group_type: str
     part: str
@@ -100,8 +101,10 @@ class PartRecord(NamedTuple):
 
 
 class WrittenRecord(NamedTuple):
-    """A record in the form in which it is stored. group: as it stands after all records of the same decision, if that was
-    taken on a copy."""
+    """A record with its encoded key and value.
+
+    If the decision was offloaded, `group` is the copy with all of the decision's records applied.
+    """
 
     record: OffsetRecord | GroupRecord | PartRecord
     key: bytes
@@ -113,8 +116,10 @@ Record = OffsetRecord | GroupRecord | PartRecord | WrittenRecord
 
 
 class Form(NamedTuple):
-    """Of one part. number: of its kind. to_wire, from_wire: between `stored` and the value's message. value None: nobody
-    writes it."""
+    """The format of one part: its key and value messages, and the conversions between `stored` and the value.
+
+    `value` is None for an obsolete record type, which is only read and deleted.
+    """
 
     number: int
     key: Any
@@ -124,7 +129,7 @@ class Form(NamedTuple):
 
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
-    """A record as key and value; a tombstone's value is None."""
+    """Return the record's key and value. A tombstone's value is None."""
     if isinstance(record, WrittenRecord):
         return record.key, record.value
     if isinstance(record, OffsetRecord):
@@ -178,20 +183,17 @@ def encode_offset(record: OffsetRecord) -> tuple[bytes, bytes | None]:
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
-    """The reverse of `encode`; None for a kind that belongs to another protocol.
-
-    Raises: WireError if it is not what its kind and version say.
-    """
-    kind = prefix(key)
-    if kind in OFFSET_KINDS:
-        offset_key, _ = OffsetCommitKey.parse(kind, key, 2)
+    """Decode a record, or return None if its type is unknown. Raise `WireError` if it is malformed."""
+    record_type = prefix(key)
+    if record_type in OFFSET_KINDS:
+        offset_key, _ = OffsetCommitKey.parse(record_type, key, 2)
         return OffsetRecord(offset_key.group, offset_key.topic, offset_key.partition, decode_offset(value))
-    if kind == GROUP_KIND:
-        group_key, _ = GroupMetadataKey.parse(kind, key, 2)
+    if record_type == GROUP_KIND:
+        group_key, _ = GroupMetadataKey.parse(record_type, key, 2)
         return GroupRecord(group_key.group, decode_group(value))
-    for group_type, numbers in TYPES.items():
-        if kind in numbers:
-            return decode_part(group_type, kind, key, value)
+    for group_type, record_types in TYPES.items():
+        if record_type in record_types:
+            return decode_part(group_type, record_type, key, value)
     return None
 
 
@@ -201,15 +203,15 @@ def encode_part(record: PartRecord) -> tuple[bytes, bytes | None]:
     key = INT16.pack(form.number) + b"".join(form.key.build(form.number, form.key(*names)))
     if record.stored is None:
         return key, None
-    assert form.value is not None, "nobody writes that any more"
+    assert form.value is not None, "only tombstones are written for an obsolete record type"
     value = form.value.build(PART_VALUE, form.to_wire(record.stored))
     return key, INT16.pack(PART_VALUE) + b"".join(value)
 
 
-def decode_part(group_type: str, number: int, key: bytes, value: bytes | None) -> PartRecord:
+def decode_part(group_type: str, record_type: int, key: bytes, value: bytes | None) -> PartRecord:
     forms: Mapping[str, Form] = part_of(group_type, "records").FORMS
-    part, form = next(each for each in forms.items() if each[1].number == number)
-    fields, _ = form.key.parse(number, key, 2)
+    part, form = next(each for each in forms.items() if each[1].number == record_type)
+    fields, _ = form.key.parse(record_type, key, 2)
     group_id, *name = (getattr(fields, field.name) for field in form.key.fields)
     stored: Any = None
     if value is not None and form.value is None:
@@ -243,7 +245,7 @@ def decode_group(value: bytes | None) -> StoredGroup | None:
             member.group_instance_id,
             member.client_id,
             member.client_host,
-            # Who stated no rebalance timeout, as nobody could in version 0, has the session timeout for both.
+            # Version 0 has no rebalance timeout, so the session timeout is used.
             member.rebalance_timeout if member.rebalance_timeout > 0 else member.session_timeout,
             member.session_timeout,
             bytes(member.subscription),

@@ -1,4 +1,4 @@
-"""The settings of the group coordinator, typed; names and defaults are in the settings tables."""
+"""The typed settings of the group coordinator. Kafka counterpart: GroupCoordinatorConfig."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from wire.errors import ErrorCode
 
 
 class Settings(Protocol):
-    """The part of BrokerConfig that is needed here."""
+    """The part of `BrokerConfig` that the coordinator uses."""
 
     def integer(self, name: str) -> int: ...
     def text(self, name: str) -> str | None: ...
@@ -20,53 +20,59 @@ class Settings(Protocol):
 
 
 class Resolved(Protocol):
-    """The rules of a type of groups."""
+    """The broker-level settings of one group type."""
 
     @classmethod
     def resolve(cls, config: Settings) -> Self: ...
 
 
-InForce = TypeVar("InForce")
-TypeRules = TypeVar("TypeRules", bound=Resolved)
+SettingsT = TypeVar("SettingsT")
+RulesT = TypeVar("RulesT", bound=Resolved)
 
 
 def settings_of(
-    image: ClusterImage, group_id: str, settings: InForce, names: Mapping[str, str]
-) -> tuple[InForce, Mapping[str, str]]:
-    """What is in force for a group, and all that was set for it alone, which counts first.
+    image: ClusterImage, group_id: str, settings: SettingsT, names: Mapping[str, str]
+) -> tuple[SettingsT, Mapping[str, str]]:
+    """Return a group's effective settings, and its raw group-level overrides.
 
-    settings: of the broker's own file, as a named tuple. names: of its integers, as a broker has them; a group's lack the
-    first word. The least time between two assignments is the one that can be changed for all brokers together.
+    Group-level overrides take precedence. Only the assignment interval can also be changed cluster-wide at runtime.
+
+    Args:
+        settings: A named tuple with the broker's static values.
+        names: The broker setting for each integer field. The group-level name lacks the prefix "group.".
     """
     if not image.configs:
         return settings, NOTHING
     changes = {}
-    shared = image.configs.get(f"brokers/{DEFAULT_ENTITY}", NOTHING).get(names["assignment_interval_ms"])
-    if shared:
-        changes["assignment_interval_ms"] = int(shared)
-    own = image.configs.get(f"groups/{sanitize(group_id)}", NOTHING)
-    if own:
-        short = {field: name.removeprefix("group.") for field, name in names.items()}
-        changes |= {field: int(own[name]) for field, name in short.items() if name in own}
-    return (settings._replace(**changes) if changes else settings), own  # type: ignore[attr-defined]
+    cluster_default = image.configs.get(f"brokers/{DEFAULT_ENTITY}", NOTHING).get(
+        names["assignment_interval_ms"]
+    )
+    if cluster_default:
+        changes["assignment_interval_ms"] = int(cluster_default)
+    overrides = image.configs.get(f"groups/{sanitize(group_id)}", NOTHING)
+    if overrides:
+        group_names = {field: name.removeprefix("group.") for field, name in names.items()}
+        changes |= {field: int(overrides[name]) for field, name in group_names.items() if name in overrides}
+    return (settings._replace(**changes) if changes else settings), overrides  # type: ignore[attr-defined]
 
 
-# What one heartbeat may name: all of it is looked at while others wait.
+# These limits bound the time for which one heartbeat can block the event loop.
 MOST_TOPICS = 10_000
 MOST_PARTITIONS = 100_000
 
 
 def check_counts(topics: Sized | None, partitions: int = 0) -> None:
-    """Raises: ApiError INVALID_REQUEST."""
+    """Raise INVALID_REQUEST if a heartbeat lists too many topics or partitions."""
     if (topics is not None and len(topics) > MOST_TOPICS) or partitions > MOST_PARTITIONS:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"a heartbeat may name {MOST_TOPICS:,} topics and {MOST_PARTITIONS:,} partitions; subscribe by an expression",
+            f"a heartbeat may list at most {MOST_TOPICS:,} topics and {MOST_PARTITIONS:,} partitions;"
+            " subscribe with a regular expression",
         )
 
 
 class GroupRules(NamedTuple):
-    """Times are milliseconds, sizes bytes. Defaults are Kafka's, apart from the initial delay: see the settings table."""
+    """The broker-level settings that all group types share. The defaults are Kafka's, except for the initial delay."""
 
     min_session_timeout_ms: int = 6_000
     max_session_timeout_ms: int = 1_800_000
@@ -75,11 +81,11 @@ class GroupRules(NamedTuple):
     offset_metadata_max_bytes: int = 4_096
     offsets_retention_ms: int = 7 * 24 * 60 * 60_000
     offsets_check_interval_ms: int = 600_000
-    # What the log takes at once (max.message.bytes): a commit has to fit, and whatever is stored of a group.
+    # The log's max.message.bytes. A whole commit must fit into one batch, and so must each group record.
     max_batch_bytes: Callable[[], int] = lambda: 1_048_588
-    # A member that waits in its first JoinGroup cannot heartbeat and its client may be gone; Kafka's own constant.
+    # A member cannot heartbeat during its first JoinGroup, and its client may be gone. Kafka uses the same constant.
     new_member_join_timeout_ms: int = 300_000
-    # Where each type of groups finds its own, once there are any; None: Kafka's defaults.
+    # The source of each group type's settings, which are resolved on first use. None selects the defaults.
     config: Settings | None = None
     types: Mapping[str, Any] = {}
 
@@ -96,7 +102,7 @@ class GroupRules(NamedTuple):
             config=config,
         )
 
-    def of_type(self, group_type: str, rules: type[TypeRules]) -> TypeRules:
-        """Those of `types`, if they are given there."""
-        found: TypeRules | None = self.types.get(group_type)
-        return found or (rules() if self.config is None else rules.resolve(self.config))
+    def of_type(self, group_type: str, rules: type[RulesT]) -> RulesT:
+        """Return the settings of a group type. An entry in `types` takes precedence over `config`."""
+        explicit: RulesT | None = self.types.get(group_type)
+        return explicit or (rules() if self.config is None else rules.resolve(self.config))

@@ -1,4 +1,4 @@
-"""The form of those parts that several types of groups store alike."""
+"""Record formats that several modern group types share."""
 
 from __future__ import annotations
 
@@ -10,30 +10,32 @@ from pykbroker.core.groups.records import Form
 from pykbroker.core.groups.subscribers import Assignment
 
 
-def group_epoch_form(number: int, key: Any, value: Any) -> Form:
+def group_epoch_form(record_type: int, key: Any, value: Any) -> Form:
     def to_wire(stored: GroupEpoch) -> Any:
         return value(epoch=stored.epoch, metadata_hash=stored.metadata_hash)
 
-    return Form(number, key, value, to_wire, lambda read: GroupEpoch(read.epoch, read.metadata_hash))
+    return Form(
+        record_type, key, value, to_wire, lambda fields: GroupEpoch(fields.epoch, fields.metadata_hash)
+    )
 
 
-def target_epoch_form(number: int, key: Any, value: Any) -> Form:
+def target_epoch_form(record_type: int, key: Any, value: Any) -> Form:
     def to_wire(stored: TargetEpoch) -> Any:
         return value(assignment_epoch=stored.epoch, assignment_timestamp=stored.computed_ms)
 
-    def from_wire(read: Any) -> TargetEpoch:
-        return TargetEpoch(read.assignment_epoch, read.assignment_timestamp)
+    def from_wire(fields: Any) -> TargetEpoch:
+        return TargetEpoch(fields.assignment_epoch, fields.assignment_timestamp)
 
-    return Form(number, key, value, to_wire, from_wire)
+    return Form(record_type, key, value, to_wire, from_wire)
 
 
-def target_form(number: int, key: Any, value: Any, row: Any) -> Form:
-    """row: partitions of one topic."""
+def target_form(record_type: int, key: Any, value: Any, row: Any) -> Form:
+    """Return the format of a member's target assignment. `row` is the message for one topic's partitions."""
 
     def to_wire(stored: Assignment) -> Any:
         return value(topic_partitions=partition_rows(row, stored))
 
-    return Form(number, key, value, to_wire, lambda read: read_partitions(read.topic_partitions))
+    return Form(record_type, key, value, to_wire, lambda fields: read_partitions(fields.topic_partitions))
 
 
 def partition_rows(row: Any, partitions: Assignment) -> list[Any]:

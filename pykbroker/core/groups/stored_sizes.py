@@ -1,5 +1,7 @@
-"""Whether the offsets of a commit fit into one batch of the log. They come by the thousand, and only their texts differ in
-length, so that none has to be built for it."""
+"""Computes the batch size of an offset commit without encoding it.
+
+A commit may have thousands of offsets, and their records differ in size only by their strings.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from wire.records.record import record_size
 
 
 class OffsetSizes:
-    """Adds up what a commit takes in the log."""
+    """The running size in bytes of the batch for one commit."""
 
     def __init__(self, group_id: str, has_expiry: bool) -> None:
         self._key, self._value = lengths_without_texts(has_expiry)
@@ -26,7 +28,7 @@ class OffsetSizes:
 
 @cache
 def lengths_without_texts(has_expiry: bool) -> tuple[int, int]:
-    """Of an offset's key and value."""
+    """Return the key and value sizes of an offset record whose strings are empty."""
     stored = StoredOffset(0, 0, "", 0, 0 if has_expiry else -1)
     key, value = encode_offset(OffsetRecord("", "", 0, stored))
     return len(key), len(value or b"")

@@ -1,7 +1,7 @@
-"""Groups whose members subscribe to topics: consumer and share groups.
+"""The logic shared by consumer and share groups, whose members subscribe to topics.
 
-A hash of the topics that a group reads (their ids, numbers of partitions, and the racks of their replicas) is kept beside
-its epoch, so that a new coordinator sees whether something has changed since.
+The *metadata hash* covers the IDs, partition counts and replica racks of the subscribed topics. It is stored with the
+group epoch, so that a new coordinator can detect changes (KIP-1101).
 """
 
 from __future__ import annotations
@@ -20,23 +20,24 @@ from pykbroker.core.groups.membership import (
     Target,
 )
 
-HASH_BYTES = 8  # an int64
+HASH_BYTES = 8  # The size of an int64.
 
 Assignment = Mapping[bytes, frozenset[int]]
-"""Topic id -> partitions."""
+"""Partitions by topic ID."""
 Name = TypeVar("Name")
 
 
 class ClassicJoin(NamedTuple):
-    """Of a member that speaks the classic protocol."""
+    """The metadata of a consumer group member that uses the classic protocol."""
 
     session_timeout_ms: int
     protocols: tuple[JoinProtocol, ...]
 
 
 class Subscriber(NamedTuple):
-    """What a member says of itself. topics: sorted. pattern: a regular expression, "" for none. Members of share groups have
-    no more than a rack, a client and topics.
+    """A member's metadata. `topics` is sorted, and `pattern` is a regular expression or "".
+
+    Share group members have only a rack, a client ID and host, and topics.
     """
 
     instance_id: str | None = None
@@ -51,7 +52,7 @@ class Subscriber(NamedTuple):
 
 
 class Told(Protocol):
-    """Of a heartbeat; None is for what has not changed."""
+    """The heartbeat fields that consumer and share groups have in common. None means unchanged."""
 
     @property
     def epoch(self) -> int: ...
@@ -66,7 +67,7 @@ class Told(Protocol):
 
 
 def updated(old: Subscriber, command: Told) -> Subscriber:
-    """What the member says now, and what it said before of the rest."""
+    """Merge the fields of a heartbeat into the member's metadata."""
     return old._replace(
         rack_id=old.rack_id if command.rack_id is None else command.rack_id,
         client_id=command.client_id,
@@ -76,7 +77,7 @@ def updated(old: Subscriber, command: Told) -> Subscriber:
 
 
 class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
-    """subscriptions: how many members have each."""
+    """A group whose members subscribe to topics. `subscriptions` counts the members with each topic list."""
 
     no_metadata = Subscriber()
 
@@ -99,15 +100,14 @@ class SubscribedGroup(MemberGroup[Subscriber, Target, Current]):
         count(self.subscriptions, metadata.topics, step)
 
     def topics_of(self, metadata: Subscriber) -> Iterable[str]:
-        """What a member reads."""
+        """Return the topics that a member subscribes to."""
         return metadata.topics
 
     def subscribed_topics(self) -> set[str]:
-        """What any member reads."""
         return {topic for names in self.subscriptions for topic in names}
 
     def wanted(self) -> tuple[Any, ...]:
-        """From what that follows, to be compared with what it was before."""
+        """Return a cheap value that changes whenever `subscribed_topics` may have changed."""
         return (self.subscriptions.keys(),)
 
     def is_subscribed_to(self, topic: str) -> bool:
@@ -122,38 +122,40 @@ def count(counts: dict[Name, int], name: Name, step: int) -> None:
         del counts[name]
 
 
-# --- the group's epoch ------------------------------------------------------------------------------------------------
+# --- the group epoch --------------------------------------------------------------------------------------------------
 
 
 def renew_epoch(draft: GroupDraft[Any], has_changed: bool) -> None:
-    """has_changed: what members want. The next epoch begins for that reason, or because of the topics. Raises: Later."""
-    group, image, seen = draft.group, draft.image, draft.volatile.image
+    """Bump the group epoch if the caller reports a change, or if the metadata hash has changed."""
+    group, image, last_image = draft.group, draft.image, draft.volatile.image
     metadata_hash = group.epoch.metadata_hash
-    has_other_topics = seen is None or seen.topics is not image.topics or seen.brokers is not image.brokers
-    if has_other_topics or group.wanted() != draft.before.wanted():
+    has_new_metadata = (
+        last_image is None or last_image.topics is not image.topics or last_image.brokers is not image.brokers
+    )
+    if has_new_metadata or group.wanted() != draft.before.wanted():
         topics = group.subscribed_topics()
         draft.looks_at(len(topics))
         metadata_hash = hash_of(image, topics)
-    if seen is not image:
+    if last_image is not image:
         draft.note(image=image)
     if has_changed or metadata_hash != group.epoch.metadata_hash:
         draft.begin_epoch(metadata_hash=metadata_hash)
 
 
 def fence(draft: GroupDraft[Any], member_id: str) -> None:
-    """The member is out. The others get what it had with the next target assignment. Raises: Later."""
+    """Remove the member. The next target assignment redistributes its partitions."""
     draft.remove(member_id)
     renew_epoch(draft, has_changed=True)
 
 
 def hash_of(image: ClusterImage, topics: Iterable[str]) -> int:
-    """0 if none of them exists."""
-    found = sorted(topic for topic in topics if topic in image.topics)
-    if not found:
+    """Return the metadata hash of the topics, or 0 if none of them exists."""
+    existing = sorted(topic for topic in topics if topic in image.topics)
+    if not existing:
         return 0
     racks = {broker.id: broker.rack for broker in image.brokers.values() if broker.rack is not None}
     digest = blake2b(digest_size=HASH_BYTES)
-    for name in found:
+    for name in existing:
         topic = image.topics[name]
         digest.update(topic.topic_id + len(topic.partitions).to_bytes(4, "big"))
         if racks:
@@ -172,7 +174,7 @@ def racks_of(topic: TopicImage, racks: dict[int, str]) -> bytes:
 
 
 class ReadTopics:
-    """Ids of the topics that a member reads. To ask about few takes little, however many there are."""
+    """The IDs of a member's subscribed topics. They are resolved lazily, so a few lookups are cheap."""
 
     def __init__(self, draft: GroupDraft[Any], metadata: Subscriber) -> None:
         self._names = frozenset(draft.group.topics_of(metadata))
@@ -183,40 +185,40 @@ class ReadTopics:
 
 
 class TopicIds:
-    """What members read, of what exists. Most members of a group read the same, which is looked for once.
+    """Resolves subscriptions to the IDs of existing topics, with a cache because most members have the same one.
 
-    sizes: partitions of each topic that was asked for.
+    `sizes` collects the partition count of each resolved topic.
     """
 
     def __init__(self, draft: GroupDraft[Any]) -> None:
         self._group, self._existing = draft.group, draft.image.topics
-        self._found: dict[tuple[tuple[str, ...], str], frozenset[bytes]] = {}
+        self._cache: dict[tuple[tuple[str, ...], str], frozenset[bytes]] = {}
         self.sizes: dict[bytes, int] = {}
 
     def of(self, member_id: str) -> frozenset[bytes]:
         metadata: Subscriber = self._group.members[member_id].metadata
         key = metadata.topics, metadata.pattern
-        found = self._found.get(key)
-        if found is None:
+        topic_ids = self._cache.get(key)
+        if topic_ids is None:
             names = self._group.topics_of(metadata)
             topics = [self._existing[name] for name in names if name in self._existing]
             self.sizes.update((topic.topic_id, len(topic.partitions)) for topic in topics)
-            found = self._found[key] = frozenset(topic.topic_id for topic in topics)
-        return found
+            topic_ids = self._cache[key] = frozenset(topic.topic_id for topic in topics)
+        return topic_ids
 
     def readers(self) -> int:
-        """How many an assignor looks at: each member once if all read the same, and else once for each of its topics."""
-        wanted = [self.of(member_id) for member_id in self._group.members]
-        return len(wanted) if len(set(wanted)) <= 1 else sum(map(len, wanted))
+        """Estimate the assignor's work: one unit per member if all subscribe alike, otherwise one per member and topic."""
+        subscriptions = [self.of(member_id) for member_id in self._group.members]
+        return len(subscriptions) if len(set(subscriptions)) <= 1 else sum(map(len, subscriptions))
 
 
 def heard(
-    draft: GroupDraft[Any], member_id: str, current: Any, before: Any, is_whole: bool
+    draft: GroupDraft[Any], member_id: str, current: Any, before: Any, is_full_request: bool
 ) -> PartitionsResult:
-    """What a member hears that has `current` now, and had `before`. is_whole: also of what has not changed."""
+    """Build a heartbeat response. It includes the assignment if that has changed or the request was a full one."""
     return PartitionsResult(
         member_id=member_id,
         epoch=current.epoch,
         heartbeat_interval_ms=draft.settings.heartbeat_interval_ms,
-        assignment=current.assigned if is_whole or current.assigned != before.assigned else None,
+        assignment=current.assigned if is_full_request or current.assigned != before.assigned else None,
     )

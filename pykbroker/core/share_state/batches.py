@@ -1,4 +1,4 @@
-"""Batches of records with one fate, put together: what comes later counts (Kafka: PersisterStateBatchCombiner)."""
+"""Combines state batches. Kafka counterpart: PersisterStateBatchCombiner."""
 
 from __future__ import annotations
 
@@ -10,30 +10,32 @@ from pykbroker.core.share_state.records import StateBatch
 def combined(
     batches: Sequence[StateBatch], later: Iterable[StateBatch], start_offset: int = -1
 ) -> tuple[StateBatch, ...]:
-    """In order and without overlaps, neighbours of one fate as one. start_offset: nothing before it is kept."""
-    found = [each for each in batches if each.last >= start_offset]
+    """Overlay `later` on `batches`. The result is sorted and merged, and has no offsets before `start_offset`."""
+    result = [each for each in batches if each.last >= start_offset]
     for new in later:
         if new.last < new.first or new.last < start_offset:
             continue
-        low = first_behind(found, new.first)
+        low = first_behind(result, new.first)
         high = low
         kept = []
-        while high < len(found) and found[high].first <= new.last:
-            old = found[high]
+        while high < len(result) and result[high].first <= new.last:
+            old = result[high]
             if old.first < new.first:
                 kept.append(old._replace(last=new.first - 1))
             if old.last > new.last:
                 kept.append(old._replace(first=new.last + 1))
             high += 1
-        at = 1 if kept and kept[0].first < new.first else 0
-        found[low:high] = [*kept[:at], new, *kept[at:]]
-    return tuple(merged(found, start_offset))
+        split = 1 if kept and kept[0].first < new.first else 0
+        result[low:high] = [*kept[:split], new, *kept[split:]]
+    return tuple(merged(result, start_offset))
 
 
 def not_outdated(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> Iterator[StateBatch]:
-    """What of `written` says more than `known` does. A leader writes again what was not answered, and the first try may
-    arrive behind what it has written since. A record is handed out ever more often, and each time accepting it, or giving it
-    up, is the last word. Records that nobody was handed stand in the place of lost ones (server/sharing/lost_records.py).
+    """Yield the parts of `written` that are not older than what is `known`.
+
+    A leader retries a write that got no response, so the first attempt may arrive after later writes. Delivery counts
+    only increase, and for the same count a terminal state is newer than AVAILABLE. A batch with a delivery count of 0
+    always applies, because it resets the offsets of lost records (server/sharing/lost_records.py).
     """
     for new in written:
         first = new.first
@@ -49,7 +51,7 @@ def not_outdated(known: Sequence[StateBatch], written: Iterable[StateBatch]) -> 
 
 
 def first_behind(batches: Sequence[StateBatch], offset: int) -> int:
-    """Index of the first batch that does not end before `offset`."""
+    """Return the index of the first batch that ends at or after `offset`."""
     low, high = 0, len(batches)
     while low < high:
         middle = (low + high) // 2

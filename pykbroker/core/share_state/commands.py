@@ -1,6 +1,7 @@
-"""What a share coordinator is asked, by the leaders of partitions and by group coordinators, and what it answers.
+"""Commands and results of the share coordinator (KIP-932).
 
-One partition of one group each. (KIP-932: InitializeShareGroupState and its neighbours)
+Partition leaders and group coordinators send the requests. Each command covers one share-partition: one topic-partition
+of one share group.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from wire.errors import ErrorCode
 
 
 class MakeState(NamedTuple):
-    """The group begins with the partition, maybe anew. start_offset: -1 if its leader is to find it."""
+    """An InitializeShareGroupState request, which creates or resets the state. The leader resolves a start offset of -1."""
 
     key: ShareKey
     epoch: int
@@ -23,7 +24,7 @@ class MakeState(NamedTuple):
 
 
 class ReadState(NamedTuple):
-    """Of the leader in this epoch, before it hands anything out; an earlier one cannot write from then on."""
+    """A ReadShareGroupState request, which a leader sends before it delivers records. It fences earlier leaders."""
 
     key: ShareKey
     leader_epoch: int
@@ -39,7 +40,7 @@ class ReadResult(NamedTuple):
 
 
 class WriteState(NamedTuple):
-    """See ShareState."""
+    """A WriteShareGroupState request. `ShareState` describes the fields."""
 
     key: ShareKey
     epoch: int
@@ -64,7 +65,7 @@ class Summarize(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """Of a partition that has no state: -1 and 0."""
+    """A ReadShareGroupStateSummary response. The defaults describe a share-partition without state."""
 
     error: ErrorCode = ErrorCode.NONE
     epoch: int = 0
@@ -74,23 +75,23 @@ class Summary(NamedTuple):
 
 
 class Sweep(NamedTuple):
-    """A timer: the log may have much in it that snapshots have replaced."""
+    """A timer command that starts a check for redundant records in the log."""
 
 
 class MeasureLog(NamedTuple):
-    """An effect: if the log has more than `most` records, SnapshotAll with its end."""
+    """An effect that sends `SnapshotAll` with the log end offset if the log has more than `max_records` records."""
 
     most: int
 
 
 class SnapshotAll(NamedTuple):
-    """Write all of it again, so that nothing before `end_offset` is needed any more."""
+    """A command that snapshots every share-partition, so that the records before `end_offset` become redundant."""
 
     end_offset: int
 
 
 class DeleteBefore(NamedTuple):
-    """An effect."""
+    """An effect that deletes the log's records before `offset`."""
 
     offset: int
 

@@ -1,10 +1,10 @@
-"""The share coordinator of one partition of __share_group_state, as a machine (see core/coordinator_machine.py).
+"""The share coordinator's state machine for one partition of __share_group_state (see core/coordinator_machine.py).
 
-It keeps, for each partition that a share group reads, where the group stands and what became of the records behind that.
-Leaders write here before they confirm an acknowledgement, so that whoever leads next does not hand the record out again.
+For each share-partition it stores the start offset and the delivery state of the records from there on. A leader writes
+here before it confirms an acknowledgement, so that its successor does not deliver the record again.
 
-Each change is a record, after some hundred a snapshot. What snapshots have replaced is deleted from the log now and then:
-everything is written once more, and then what was there before goes. (Kafka: ShareCoordinatorShard)
+Each change is written as an update, or as a snapshot after `updates_per_snapshot` updates. When the log has grown, the
+coordinator snapshots all share-partitions and deletes the earlier records. Kafka counterpart: ShareCoordinatorShard.
 """
 
 from __future__ import annotations
@@ -42,45 +42,45 @@ from pykbroker.core.share_state.records import (
 from wire.errors import ErrorCode
 
 SWEEP = ("sweep",)
-FEW_RECORDS = 1_000  # which the log may have beside two of each partition
+FEW_RECORDS = 1_000  # The log is pruned when it has this many records more than two per share-partition.
 
 
 class StateRules(NamedTuple):
-    """Kafka's defaults."""
+    """The share coordinator's settings, with Kafka's defaults."""
 
     updates_per_snapshot: int = 500
     sweep_interval_ms: int = 300_000
 
 
 class ShareStateMachine:
-    replaces = False  # updates add to the snapshot before them
+    replaces = False  # Updates are incremental, so replay needs all of them.
 
     def __init__(self, rules: StateRules) -> None:
         self._rules = rules
         self.states: dict[ShareKey, ShareState] = {}
-        self._updates: dict[ShareKey, int] = {}  # since the last snapshot
+        self._updates: dict[ShareKey, int] = {}  # The number of updates since the last snapshot.
         self._image: ClusterImage | None = None
-        self._sweep_is_set = False
+        self._is_prune_scheduled = False
         self._handlers: dict[type, Callable[[Any, int, Decision[Record]], Any]] = {
-            MakeState: self._make,
+            MakeState: self._initialize,
             ReadState: self._read,
             WriteState: self._write,
-            DropState: self._drop,
+            DropState: self._delete,
             Summarize: self._summarize,
             ImageChanged: self._image_changed,
-            Sweep: self._sweep,
+            Sweep: self._prune,
             SnapshotAll: self._snapshot_all,
         }
 
-    # --- the machine -------------------------------------------------------------------------------------------------
+    # --- the state machine interface ---------------------------------------------------------------------------------
 
     def decide(self, command: StateCommand, now_ms: int, ticket: Ticket | None = None) -> Decision[Record]:
         out: Decision[Record] = Decision()
         result = self._handlers[type(command)](command, now_ms, out)
         if ticket is not None:
             out.reply(ticket, result)
-        if not self._sweep_is_set and (self.states or out.records):
-            self._set_sweep(out)
+        if not self._is_prune_scheduled and (self.states or out.records):
+            self._schedule_prune(out)
         return out
 
     def only_reads(self, command: StateCommand) -> bool:
@@ -99,12 +99,12 @@ class ShareStateMachine:
             self._updates[key] = self._updates.get(key, 0) + 1
 
     def apply_marker(self, _producer: Producer, _committed: bool) -> None:
-        """Nobody writes here in transactions."""
+        """Do nothing, because this log has no transactions."""
 
     def loaded(self, _now_ms: int) -> Decision[Record]:
         out: Decision[Record] = Decision()
         if self.states:
-            self._set_sweep(out)
+            self._schedule_prune(out)
         return out
 
     def parked(self) -> Iterable[Ticket]:
@@ -113,10 +113,10 @@ class ShareStateMachine:
     encode = staticmethod(records.encode)
     decode = staticmethod(records.decode)
 
-    # --- partitions --------------------------------------------------------------------------------------------------
+    # --- share-partitions --------------------------------------------------------------------------------------------
 
-    def _unknown(self, key: ShareKey) -> ErrorCode:
-        """Whether there is such a partition."""
+    def _partition_error(self, key: ShareKey) -> ErrorCode:
+        """Return an error unless the topic-partition exists."""
         if not key.topic_id.strip(b"\0") or key.partition < 0:
             return ErrorCode.INVALID_REQUEST
         topic = None if self._image is None else self._image.topic_by_id(key.topic_id)
@@ -124,34 +124,37 @@ class ShareStateMachine:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _make(self, command: MakeState, now_ms: int, out: Decision[Record]) -> ErrorCode:
+    def _initialize(self, command: MakeState, now_ms: int, out: Decision[Record]) -> ErrorCode:
         key, epoch, start_offset = command
         old = self.states.get(key)
         if old is not None and old.epoch > epoch != UNKNOWN:
             return ErrorCode.FENCED_STATE_EPOCH
-        error = self._unknown(key)
+        error = self._partition_error(key)
         if old is not None and old.leader_epoch != UNKNOWN == start_offset:
-            return error  # asked once more, and late: members read it already, and what they accepted stays
+            # This is a late retry. Members may have acknowledged records since, so the state is kept.
+            return error
         if error is ErrorCode.NONE:
-            number = 0 if old is None else old.snapshot_epoch + 1
-            done = UNKNOWN if start_offset == UNKNOWN else 0
-            new = ShareState(epoch, start_offset, 0, done, snapshot_epoch=number, created_ms=now_ms)
+            next_epoch = 0 if old is None else old.snapshot_epoch + 1
+            complete_count = UNKNOWN if start_offset == UNKNOWN else 0
+            new = ShareState(
+                epoch, start_offset, 0, complete_count, snapshot_epoch=next_epoch, created_ms=now_ms
+            )
             out.records.append(SnapshotRecord(key, new))
         return error
 
     def _read(self, command: ReadState, now_ms: int, out: Decision[Record]) -> ReadResult:
-        """A leader begins: from now on those before it are refused."""
+        """Return the state and store the leader epoch, which fences earlier leaders."""
         key, leader_epoch = command
         state = self.states.get(key)
         if state is None:
             return ReadResult(ErrorCode.INVALID_REQUEST)
         if state.leader_epoch > leader_epoch:
             return ReadResult(ErrorCode.FENCED_LEADER_EPOCH)
-        error = self._unknown(key)
+        error = self._partition_error(key)
         if error is not ErrorCode.NONE:
             return ReadResult(error)
         if leader_epoch not in (UNKNOWN, state.leader_epoch):
-            self._change(
+            self._write_update(
                 key, state, leader_epoch, WriteState(key, 0, 0, UNKNOWN, state.done, ()), now_ms, out
             )
         return ReadResult(ErrorCode.NONE, state.epoch, state.start_offset, state.batches)
@@ -164,12 +167,12 @@ class ShareStateMachine:
             return ErrorCode.FENCED_LEADER_EPOCH
         if state.epoch > command.epoch != UNKNOWN:
             return ErrorCode.FENCED_STATE_EPOCH
-        error = self._unknown(command.key)
+        error = self._partition_error(command.key)
         if error is ErrorCode.NONE:
-            self._change(command.key, state, state.leader_epoch, command, now_ms, out)
+            self._write_update(command.key, state, state.leader_epoch, command, now_ms, out)
         return error
 
-    def _change(
+    def _write_update(
         self,
         key: ShareKey,
         state: ShareState,
@@ -178,16 +181,16 @@ class ShareStateMachine:
         now_ms: int,
         out: Decision[Record],
     ) -> None:
-        # One that was tried again may come after another that knew more: what is before the start stays done.
+        # A retried write may arrive after a newer one, so the start offset never moves back.
         start_offset = command.start_offset if command.start_offset > state.start_offset else UNKNOWN
-        done = command.done if start_offset != UNKNOWN else state.done
+        complete_count = command.done if start_offset != UNKNOWN else state.done
         if command.start_offset == state.start_offset:
-            done = max(command.done, state.done)
+            complete_count = max(command.done, state.done)
         update = Update(
             state.snapshot_epoch,
             leader_epoch,
             start_offset,
-            done,
+            complete_count,
             combined((), not_outdated(state.batches, command.batches), max(start_offset, state.start_offset)),
         )
         if self._updates.get(key, 0) < self._rules.updates_per_snapshot:
@@ -195,36 +198,38 @@ class ShareStateMachine:
         else:
             out.records.append(snapshot(key, updated(state, update), now_ms))
 
-    def _drop(self, command: DropState, _now_ms: int, out: Decision[Record]) -> ErrorCode:
-        """What is not there is dropped already."""
-        error = self._unknown(command.key)
+    def _delete(self, command: DropState, _now_ms: int, out: Decision[Record]) -> ErrorCode:
+        """Delete the state. This succeeds if there is none."""
+        error = self._partition_error(command.key)
         if error is ErrorCode.NONE and command.key in self.states:
             out.records.append(SnapshotRecord(command.key, None))
         return error
 
     def _summarize(self, command: Summarize, _now_ms: int, _out: Decision[Record]) -> Summary:
-        error = self._unknown(command.key)
+        error = self._partition_error(command.key)
         state = self.states.get(command.key)
         if error is not ErrorCode.NONE or state is None:
             return Summary(error)
         return Summary(ErrorCode.NONE, state.epoch, state.leader_epoch, state.start_offset, state.done)
 
     def _image_changed(self, command: ImageChanged, _now_ms: int, out: Decision[Record]) -> None:
-        """With a topic goes what groups had of it."""
+        """Delete the state of deleted topics."""
         before, self._image = self._image, command.image
         if before is None or not command.deleted_topics:
             return
-        gone = {before.topics[name].topic_id for name in command.deleted_topics if name in before.topics}
-        out.records.extend(SnapshotRecord(key, None) for key in self.states if key.topic_id in gone)
+        deleted_ids = {
+            before.topics[name].topic_id for name in command.deleted_topics if name in before.topics
+        }
+        out.records.extend(SnapshotRecord(key, None) for key in self.states if key.topic_id in deleted_ids)
 
-    # --- the log -----------------------------------------------------------------------------------------------------
+    # --- log pruning -------------------------------------------------------------------------------------------------
 
-    def _set_sweep(self, out: Decision[Record]) -> None:
-        self._sweep_is_set = True
+    def _schedule_prune(self, out: Decision[Record]) -> None:
+        self._is_prune_scheduled = True
         out.timers.append(Timer(SWEEP, self._rules.sweep_interval_ms, Sweep()))
 
-    def _sweep(self, _command: Sweep, _now_ms: int, out: Decision[Record]) -> None:
-        self._sweep_is_set = False
+    def _prune(self, _command: Sweep, _now_ms: int, out: Decision[Record]) -> None:
+        self._is_prune_scheduled = False
         out.effects.append(MeasureLog(2 * len(self.states) + FEW_RECORDS))
 
     def _snapshot_all(self, command: SnapshotAll, now_ms: int, out: Decision[Record]) -> None:

@@ -1,7 +1,7 @@
-"""What is kept of a partition for a share group, and its form as Kafka's keys and values in __share_group_state (KIP-932).
+"""The records of __share_group_state (KIP-932), and their encoding in Kafka's format (wire/stored/share_state.py).
 
-A snapshot has all of it; updates behind it have what has changed since. Whoever reads the log puts them together. The
-tombstone of a snapshot deletes both. (wire/stored/share_state.py)
+A snapshot has the full state of a share-partition, and the updates after it have the changes. The tombstone of a
+snapshot deletes both.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from wire.stored.share_state import StateBatch as StoredBatch
 SNAPSHOT_KIND, UPDATE_KIND = 0, 1
 VALUE_VERSION = 0
 AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVING, ARCHIVED = range(5)
-"""Delivery states. Nobody writes that records are acquired. ARCHIVING: they are given up, and go to another topic first."""
+"""Delivery states. ACQUIRED is never stored. ARCHIVING records are waiting to be written to the dead-letter topic."""
 UNKNOWN = -1
 
 
 class ShareKey(NamedTuple):
-    """A partition as a share group has it."""
+    """Identifies a share-partition. Kafka counterpart: SharePartitionKey."""
 
     group_id: str
     topic_id: bytes
@@ -30,12 +30,12 @@ class ShareKey(NamedTuple):
 
     @property
     def text(self) -> str:
-        """By which a coordinator is found."""
+        """The key that FindCoordinator uses."""
         return f"{self.group_id}:{format_uuid(self.topic_id)}:{self.partition}"
 
 
 class StateBatch(NamedTuple):
-    """Neighbouring records with one fate. deliveries: how often they were handed out."""
+    """A range of offsets with the same delivery state and delivery count."""
 
     first: int
     last: int
@@ -44,9 +44,13 @@ class StateBatch(NamedTuple):
 
 
 class ShareState(NamedTuple):
-    """epoch: raised when the group begins anew with the partition. leader_epoch: of the leader that wrote last; -1: none
-    has. start_offset: what is before it is done; -1: no leader has found it yet. done: records behind the start offset that
-    are; -1: not told. created_ms: time of the snapshot.
+    """The stored state of a share-partition. A value of -1 means unknown.
+
+    Attributes:
+        epoch: The state epoch, which fences writes from before an initialization.
+        start_offset: The share-partition start offset (SPSO). All earlier records are complete.
+        leader_epoch: The epoch of the latest leader that read the state.
+        complete_count: The number of acknowledged or archived records after the start offset.
     """
 
     epoch: int
@@ -64,7 +68,7 @@ class SnapshotRecord(NamedTuple):
 
 
 class Update(NamedTuple):
-    """As in ShareState; -1 for what has not changed."""
+    """A change to a `ShareState`. An epoch or offset of -1 means unchanged."""
 
     snapshot_epoch: int
     leader_epoch: int
@@ -82,13 +86,13 @@ Record = SnapshotRecord | UpdateRecord
 
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
-    """A record as key and value; a tombstone's value is None."""
+    """Return the record's key and value. A tombstone's value is None."""
     group_id, topic_id, partition = record.key
     is_snapshot = isinstance(record, SnapshotRecord)
-    kind = SNAPSHOT_KIND if is_snapshot else UPDATE_KIND
+    record_type = SNAPSHOT_KIND if is_snapshot else UPDATE_KIND
     message: Any = ShareSnapshotKey if is_snapshot else ShareUpdateKey
     fields = message(group_id=group_id, topic_id=topic_id, partition=partition)
-    key = INT16.pack(kind) + b"".join(message.build(kind, fields))
+    key = INT16.pack(record_type) + b"".join(message.build(record_type, fields))
     if record.stored is None:
         return key, None
     batches = [
@@ -126,14 +130,13 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
-    """The reverse of `encode`; None for a kind that is not known. Raises: WireError if it is not what its kind and version
-    say."""
-    kind = prefix(key)
-    if kind == SNAPSHOT_KIND:
-        fields, _ = ShareSnapshotKey.parse(kind, key, 2)
+    """Decode a record, or return None if its type is unknown. Raise `WireError` if it is malformed."""
+    record_type = prefix(key)
+    if record_type == SNAPSHOT_KIND:
+        fields, _ = ShareSnapshotKey.parse(record_type, key, 2)
         return SnapshotRecord(key_of(fields), None if value is None else read_snapshot(value))
-    if kind == UPDATE_KIND:
-        names, _ = ShareUpdateKey.parse(kind, key, 2)
+    if record_type == UPDATE_KIND:
+        names, _ = ShareUpdateKey.parse(record_type, key, 2)
         return UpdateRecord(key_of(names), None if value is None else read_update(value))
     return None
 

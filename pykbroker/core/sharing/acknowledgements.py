@@ -1,4 +1,4 @@
-"""What members of a share group say of records that they hold."""
+"""The acknowledgements that share group members send for acquired records (KIP-932)."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from typing import NamedTuple
 
 from pykbroker.core.share_state.records import ACKNOWLEDGED, ARCHIVED, AVAILABLE
 
-GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)  # types of acknowledgements
+GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)  # Acknowledge types.
 FATES = {GAP: ARCHIVED, ACCEPT: ACKNOWLEDGED, RELEASE: AVAILABLE, REJECT: ARCHIVED}
 
 
 class Acknowledged(NamedTuple):
-    """What a member says of records that it holds. types: one for all of them, or one for each."""
+    """Acknowledgements for a range of offsets, with either one type for all of them or one type for each."""
 
     first: int
     last: int
     types: Sequence[int]
 
 
-def fates_of(acknowledged: Acknowledged) -> Iterator[tuple[int, int, int]]:
-    """First and last record, and what is said of them."""
-    first, last, types = acknowledged
+def fates_of(batch: Acknowledged) -> Iterator[tuple[int, int, int]]:
+    """Yield the first offset, last offset and type of each range that has a single type."""
+    first, last, types = batch
     if len(types) == 1:
         yield first, last, types[0]
         return

@@ -1,16 +1,16 @@
-"""A partition as its leader hands it out to one share group (KIP-932): which records are free, held, and done with.
+"""The in-flight records of one share-partition on its leader (KIP-932). Kafka counterpart: SharePartition.
 
-    free ---acquire---> held ---accept, reject---> done
-     ^                   |
-     +-release, time is up
+    AVAILABLE ---acquire---> ACQUIRED ---accept---> ACKNOWLEDGED
+        ^                     |    |
+        +--release, timeout---+    +---reject, delivery count limit---> (ARCHIVING --->) ARCHIVED
 
-Everything from `start` to `end` is in `runs`, in order: neighbouring records with one fate. What is before `start` is done,
-what comes from `end` on was never handed out. What is kept grows with the records that are held, whose number has a limit,
-and with what lies between them.
+`in_flight` covers the offsets from `start` to `end` in order. Earlier records are complete (acknowledged or archived),
+and later ones were never delivered. Memory grows with the acquired records, whose number is limited, and with the
+ranges between them.
 
-What becomes of a record is written elsewhere first (core/share_state). Until that is done its run is `pending`: it cannot be
-answered for again, nor handed out: what is written of a record later must not come before that. `settle` says how the
-writing went. A hold itself is never written: after a crash such a record is free. (Kafka: SharePartition)
+A transition takes effect only after the share coordinator (core/share_state) has stored it. Until `complete_write`
+reports the outcome, the batch is `pending` and can be neither acknowledged nor acquired, which keeps the writes for a
+record in order. Acquisitions are never stored, so acquired records are available again after a crash.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from pykbroker.core.sharing.wishes import Span, Wish, last_to_take, rows
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-FEWEST_SUSPICIOUS = 2  # deliveries
+FEWEST_SUSPICIOUS = 2
 
 
 class GivenUp(NamedTuple):
-    """Records that go to another topic. is_rejected: a member has rejected them, as far as this leader knows."""
+    """Records for the dead-letter topic. `is_rejected` is set if this leader saw a member reject them."""
 
     first: int
     last: int
@@ -40,254 +40,265 @@ class GivenUp(NamedTuple):
 
 
 class SharedPartition:
-    """start: the group stands here. batches: what is known of the records from there on."""
+    """A share-partition, restored from its start offset and stored state batches."""
 
     def __init__(self, start: int, batches: Iterable[StateBatch] = ()) -> None:
         self.start = self.end = start
         self.runs: list[Run] = []
         for first, last, state, deliveries in combined((), batches, start):
-            self._extend(first)  # was held when the leader before went, and is free
-            is_known = state in (*DONE, ARCHIVING)  # any other would keep the group from going on
+            self._extend(first)  # A gap was acquired under the previous leader, and is available again.
+            is_known = state in (*DONE, ARCHIVING)  # Any other state would block the group forever.
             self.runs.append(Run(first, last, state if is_known else AVAILABLE, deliveries))
             self.end = last + 1
-        self._free_from = start  # nothing before it is free
-        self._move_start()
+        self._min_available = start  # No earlier record is available.
+        self._advance_start()
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     @property
     def next_offset(self) -> int:
-        """Of the first record that can be handed out."""
-        for run in self.runs[self._index(self._free_from) :]:
-            if run.is_free:
-                self._free_from = run.first
-                return run.first
-        self._free_from = self.end
+        """The first offset that can be acquired."""
+        for batch in self.runs[self._index(self._min_available) :]:
+            if batch.is_free:
+                self._min_available = batch.first
+                return batch.first
+        self._min_available = self.end
         return self.end
 
     def has_room(self, settings: ShareSettings) -> bool:
-        """Whether anything may be handed out now, if the log has it."""
+        """Return whether a record is available for redelivery, or the in-flight limit allows new ones."""
         return self.next_offset < self.end or self.end - self.start < settings.most_locks
 
     @property
     def done(self) -> int:
-        """Records behind `start` that are done, also those of which that is being written."""
+        """The number of complete records after `start`, including those whose write is pending."""
         return sum(
-            run.last - run.first + 1
-            for run in self.runs
-            if run.is_done or (run.pending is not None and run.pending[0] in DONE)
+            batch.last - batch.first + 1
+            for batch in self.runs
+            if batch.is_done or (batch.pending is not None and batch.pending[0] in DONE)
         )
 
     @property
     def is_being_written(self) -> bool:
-        return any(run.pending is not None for run in self.runs)
+        return any(batch.pending is not None for batch in self.runs)
 
     @property
     def next_end_ms(self) -> int | None:
-        """When the first hold ends."""
+        """The time at which the first acquisition lock expires."""
         return min(
-            (run.until_ms for run in self.runs if run.state == ACQUIRED and run.pending is None), default=None
+            (batch.until_ms for batch in self.runs if batch.state == ACQUIRED and batch.pending is None),
+            default=None,
         )
 
-    # --- handing out -------------------------------------------------------------------------------------------------
+    # --- acquisition -------------------------------------------------------------------------------------------------
 
     def acquire(
-        self, wish: Wish, settings: ShareSettings, offset: int, spans: Sequence[Span], now_ms: int
+        self, request: Wish, settings: ShareSettings, offset: int, spans: Sequence[Span], now_ms: int
     ) -> list[Handed]:
-        """spans: what was read from `offset` on, which was `next_offset`."""
-        if not spans or wish.most <= 0:
+        """Acquire records for a member. `spans` describes the batches that were read at `offset`, the `next_offset`."""
+        if not spans or request.most <= 0:
             return []
-        self._skip(offset, spans[0].first - 1)  # compaction has taken it
+        self._skip(offset, spans[0].first - 1)  # Compaction has removed these offsets.
         low = max(spans[0].first, self.start)
         for span in spans:
             if span.is_skipped:
                 self._skip(max(span.first, low), span.last)
         until_ms = now_ms + settings.lock_ms
-        handed, is_over = self._hand_out_again(wish, settings, low, spans, until_ms)
-        if not is_over:
-            left = wish.most - sum(each.last - each.first + 1 for each in handed)
-            handed += self._hand_out_new(wish._replace(most=left), settings, low, spans, until_ms)
-        self._move_start()
-        return handed
+        acquired, is_final = self._acquire_available(request, settings, low, spans, until_ms)
+        if not is_final:
+            remaining = request.most - sum(each.last - each.first + 1 for each in acquired)
+            acquired += self._acquire_new(request._replace(most=remaining), settings, low, spans, until_ms)
+        self._advance_start()
+        return acquired
 
-    def _hand_out_again(
-        self, wish: Wish, settings: ShareSettings, low: int, spans: Sequence[Span], until_ms: int
+    def _acquire_available(
+        self, request: Wish, settings: ShareSettings, low: int, spans: Sequence[Span], until_ms: int
     ) -> tuple[list[Handed], bool]:
-        """What came back. True: nothing else goes with it.
+        """Acquire available in-flight records. Also return whether the response must not include any others.
 
-        Records that came back often come alone, and ever fewer together: one of them may be what consumers die of, and is to
-        take no others with it.
+        Records that were redelivered many times are delivered separately, in ever smaller batches. One of them may be
+        crashing the consumers, and must not use up the deliveries of the others.
         """
-        suspicious = max(FEWEST_SUSPICIOUS, -(-settings.most_deliveries // 2))
-        handed: list[Handed] = []
-        left, at = wish.most, self._index(low)
-        begun = -1  # where the batch ends of which the member gets something
-        while at < len(self.runs) and self.runs[at].first <= (spans[-1].last if left > 0 else begun):
-            run = self.runs[at]
-            at += 1
-            if not run.is_free:
+        throttle_threshold = max(FEWEST_SUSPICIOUS, -(-settings.most_deliveries // 2))
+        acquired: list[Handed] = []
+        remaining, index = request.most, self._index(low)
+        span_end = -1  # The last offset of the log batch that the member has partly acquired.
+        while index < len(self.runs) and self.runs[index].first <= (
+            spans[-1].last if remaining > 0 else span_end
+        ):
+            batch = self.runs[index]
+            index += 1
+            if not batch.is_free:
                 continue
-            first = max(run.first, low)
-            last = min(run.last, last_to_take(spans, first, max(left, 1), wish.is_strict))
-            is_suspicious = run.deliveries >= suspicious
-            if is_suspicious:
-                if handed:
-                    return handed, True
-                few = max(1, run.size >> (run.deliveries - suspicious + 1))
-                is_last_time = run.deliveries == settings.most_deliveries - 1
-                last = min(last, first if is_last_time else first + few - 1)
-            (mine,) = self._between(first, last)
-            handed.append(mine.hold(wish.member_id, until_ms))
-            if is_suspicious:
-                return handed, True
-            left -= last - first + 1
-            if not wish.is_strict:
-                begun = last_to_take(spans, last, 1, False)
-            at = self._index(last + 1)
-        return handed, False
+            first = max(batch.first, low)
+            last = min(batch.last, last_to_take(spans, first, max(remaining, 1), request.is_strict))
+            is_throttled = batch.deliveries >= throttle_threshold
+            if is_throttled:
+                if acquired:
+                    return acquired, True
+                throttled_size = max(1, batch.size >> (batch.deliveries - throttle_threshold + 1))
+                is_last_delivery = batch.deliveries == settings.most_deliveries - 1
+                last = min(last, first if is_last_delivery else first + throttled_size - 1)
+            (selected,) = self._split_range(first, last)
+            acquired.append(selected.hold(request.member_id, until_ms))
+            if is_throttled:
+                return acquired, True
+            remaining -= last - first + 1
+            if not request.is_strict:
+                span_end = last_to_take(spans, last, 1, False)
+            index = self._index(last + 1)
+        return acquired, False
 
-    def _hand_out_new(
-        self, wish: Wish, settings: ShareSettings, low: int, spans: Sequence[Span], until_ms: int
+    def _acquire_new(
+        self, request: Wish, settings: ShareSettings, low: int, spans: Sequence[Span], until_ms: int
     ) -> list[Handed]:
-        left = min(wish.most, settings.most_locks - (self.end - self.start))
-        handed = []
-        for first, last in rows(spans, max(low, self.end), left, wish):
+        remaining = min(request.most, settings.most_locks - (self.end - self.start))
+        acquired = []
+        for first, last in rows(spans, max(low, self.end), remaining, request):
             self._skip(self.end, first - 1)
-            run = Run(first, last)
-            handed.append(run.hold(wish.member_id, until_ms))
-            self.runs.append(run)
+            batch = Run(first, last)
+            acquired.append(batch.hold(request.member_id, until_ms))
+            self.runs.append(batch)
             self.end = last + 1
-        # The rest of the batch is not new then: most_locks does not hold it back.
-        if handed and wish.is_strict:
+        # Track the rest of the log batch as in flight, so that the in-flight limit does not block it.
+        if acquired and request.is_strict:
             self._extend(last_to_take(spans, self.end - 1, 1, False) + 1)
-        return handed
+        return acquired
 
-    # --- what becomes of them ----------------------------------------------------------------------------------------
+    # --- transitions -------------------------------------------------------------------------------------------------
 
     def acknowledge(
         self, member_id: str, acknowledged: Iterable[Acknowledged], settings: ShareSettings, now_ms: int
     ) -> list[StateBatch]:
-        """What is to be written; `settle` comes next. Locks are renewed at once.
+        """Start the acknowledged transitions and return the batches to store. The caller then calls `complete_write`.
 
-        Raises: ApiError INVALID_RECORD_STATE, INVALID_REQUEST, and then nothing has changed.
+        Renewals take effect at once. INVALID_RECORD_STATE and INVALID_REQUEST are raised before anything changes.
         """
-        fates = []
-        last_before = -1
-        for first, last, kind in (fate for each in acknowledged for fate in fates_of(self._known_part(each))):
+        ranges = []
+        previous_last = -1
+        for first, last, kind in (part for each in acknowledged for part in fates_of(self._clip(each))):
             if last < self.start:
                 continue
             if kind == RENEW and not settings.renews:
-                raise ApiError(ErrorCode.INVALID_RECORD_STATE, "this group renews no locks")
-            if first <= last_before:
-                raise ApiError(ErrorCode.INVALID_RECORD_STATE, f"record {first} is acknowledged twice")
-            last_before = last
-            self._check_held(member_id, max(first, self.start), last)
-            fates.append((first, last, kind))
+                raise ApiError(
+                    ErrorCode.INVALID_RECORD_STATE,
+                    "lock renewal is disabled by share.renew.acknowledge.enable",
+                )
+            if first <= previous_last:
+                raise ApiError(
+                    ErrorCode.INVALID_RECORD_STATE, f"offset {first} is acknowledged twice or out of order"
+                )
+            previous_last = last
+            self._check_acquired(member_id, max(first, self.start), last)
+            ranges.append((first, last, kind))
         changes = []
-        for first, last, kind in fates:
-            for run in self._between(max(first, self.start), last):
+        for first, last, kind in ranges:
+            for batch in self._split_range(max(first, self.start), last):
                 if kind == RENEW:
-                    run.until_ms = now_ms + settings.lock_ms
+                    batch.until_ms = now_ms + settings.lock_ms
                 else:
-                    run.is_rejected = kind == REJECT
+                    batch.is_rejected = kind == REJECT
                     state = settings.given_up if kind == REJECT else FATES[kind]
-                    changes.append(self._change(run, state, settings))
+                    changes.append(self._start_transition(batch, state, settings))
         return changes
 
-    def _known_part(self, acknowledged: Acknowledged) -> Acknowledged:
-        """Of records that are done, or were never handed out, only the last or the first: a request may name millions."""
+    def _clip(self, acknowledged: Acknowledged) -> Acknowledged:
+        """Clip per-offset types to the in-flight range plus one offset outside it, because a request may list millions."""
         first, last, types = acknowledged
         if len(types) == 1:
             return acknowledged
         low, high = min(max(first, self.start), last), max(min(last, self.end), first)
         return Acknowledged(low, high, types[low - first : high - first + 1])
 
-    def _check_held(self, member_id: str, first: int, last: int) -> None:
+    def _check_acquired(self, member_id: str, first: int, last: int) -> None:
         if not self.runs:
-            raise ApiError(ErrorCode.INVALID_RECORD_STATE, "no records are held")
+            raise ApiError(ErrorCode.INVALID_RECORD_STATE, "the partition has no acquired records")
         if last >= self.end:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"record {last} was not handed out")
-        for at in range(self._index(first), len(self.runs)):
-            run = self.runs[at]
-            if run.first > last:
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"offset {last} was never delivered")
+        for index in range(self._index(first), len(self.runs)):
+            batch = self.runs[index]
+            if batch.first > last:
                 return
-            if run.state != ACQUIRED or run.member_id != member_id or run.pending is not None:
+            if batch.state != ACQUIRED or batch.member_id != member_id or batch.pending is not None:
                 raise ApiError(
                     ErrorCode.INVALID_RECORD_STATE,
-                    f"record {max(first, run.first)} is not held by this member",
+                    f"offset {max(first, batch.first)} is not acquired by this member",
                 )
 
-    def _change(self, run: Run, state: int, settings: ShareSettings) -> StateBatch:
-        if state == AVAILABLE and run.deliveries >= settings.most_deliveries:
+    def _start_transition(self, batch: Run, state: int, settings: ShareSettings) -> StateBatch:
+        if state == AVAILABLE and batch.deliveries >= settings.most_deliveries:
             state = settings.given_up
-        run.pending = state, run.deliveries
-        return StateBatch(run.first, run.last, state, run.deliveries)
+        batch.pending = state, batch.deliveries
+        return StateBatch(batch.first, batch.last, state, batch.deliveries)
 
     def release(self, member_id: str, settings: ShareSettings) -> list[StateBatch]:
-        """All that the member holds, which has ended its session. As `acknowledge`."""
+        """Start releasing all records of a member whose session has ended, and return the batches to store."""
         return [
-            self._change(run, AVAILABLE, settings)
-            for run in self.runs
-            if run.state == ACQUIRED and run.member_id == member_id and run.pending is None
+            self._start_transition(batch, AVAILABLE, settings)
+            for batch in self.runs
+            if batch.state == ACQUIRED and batch.member_id == member_id and batch.pending is None
         ]
 
     @property
     def given_up(self) -> list[GivenUp]:
-        """What has to be written elsewhere before the group is done with it."""
+        """The records that must be written to the dead-letter topic before they are archived."""
         return [
-            GivenUp(run.first, run.last, run.deliveries, run.is_rejected)
-            for run in self.runs
-            if run.state == ARCHIVING and run.pending is None
+            GivenUp(batch.first, batch.last, batch.deliveries, batch.is_rejected)
+            for batch in self.runs
+            if batch.state == ARCHIVING and batch.pending is None
         ]
 
-    def archive(self, given_up: Iterable[GivenUp]) -> list[StateBatch]:
-        """That has been done. As `acknowledge`."""
+    def archive(self, dead_letters: Iterable[GivenUp]) -> list[StateBatch]:
+        """Start archiving records that are now in the dead-letter topic, and return the batches to store."""
         changes = []
-        for first, last, deliveries, _ in given_up:
-            for run in self._between(max(first, self.start), last):
-                if run.state == ARCHIVING and run.pending is None:
-                    run.pending = ARCHIVED, deliveries
-                    changes.append(StateBatch(run.first, run.last, ARCHIVED, deliveries))
+        for first, last, deliveries, _ in dead_letters:
+            for batch in self._split_range(max(first, self.start), last):
+                if batch.state == ARCHIVING and batch.pending is None:
+                    batch.pending = ARCHIVED, deliveries
+                    changes.append(StateBatch(batch.first, batch.last, ARCHIVED, deliveries))
         return changes
 
     def settle(self, changes: Iterable[StateBatch], is_written: bool) -> None:
-        """If it could not be written, the member holds them still."""
+        """Commit the pending transitions, or roll them back if the write failed."""
         for first, last, state, deliveries in changes:
-            for run in self._between(max(first, self.start), last):
-                if run.pending != (state, deliveries):
+            for batch in self._split_range(max(first, self.start), last):
+                if batch.pending != (state, deliveries):
                     continue
                 if is_written:
-                    self._settle(run, state, deliveries)
+                    self._commit_transition(batch, state, deliveries)
                 else:
-                    run.pending = None
-        self._tidy()
+                    batch.pending = None
+        self._merge_batches()
 
     def expire(self, settings: ShareSettings, now_ms: int) -> list[StateBatch]:
-        """Holds whose time is up. As `acknowledge`, but they are over also if that cannot be written."""
+        """Start releasing the records whose locks have expired, and return the batches to store.
+
+        The caller commits these transitions even if the write fails.
+        """
         return [
-            self._change(run, AVAILABLE, settings)
-            for run in self.runs
-            if run.state == ACQUIRED and run.pending is None and run.until_ms <= now_ms
+            self._start_transition(batch, AVAILABLE, settings)
+            for batch in self.runs
+            if batch.state == ACQUIRED and batch.pending is None and batch.until_ms <= now_ms
         ]
 
-    def _settle(self, run: Run, state: int, deliveries: int) -> None:
-        run.settle(state, deliveries)
+    def _commit_transition(self, batch: Run, state: int, deliveries: int) -> None:
+        batch.settle(state, deliveries)
         if state == AVAILABLE:
-            self._free_from = min(self._free_from, run.first)
+            self._min_available = min(self._min_available, batch.first)
 
     def begin_at(self, offset: int) -> None:
-        """The log begins there now: what was before it is done."""
+        """Advance the start offset to a new log start offset."""
         if offset > self.start:
-            self._between(offset, offset)
+            self._split_range(offset, offset)
             del self.runs[: self._index(offset)]
             self.start = offset
             self.end = max(self.end, offset)
-            self._move_start()
+            self._advance_start()
 
-    # --- runs --------------------------------------------------------------------------------------------------------
+    # --- in-flight batches -------------------------------------------------------------------------------------------
 
     def _index(self, offset: int) -> int:
-        """Of the first run that does not end before `offset`."""
+        """Return the index of the first batch that ends at or after `offset`."""
         low, high = 0, len(self.runs)
         while low < high:
             middle = (low + high) // 2
@@ -297,48 +308,48 @@ class SharedPartition:
                 high = middle
         return low
 
-    def _between(self, first: int, last: int) -> list[Run]:
-        """Runs that have exactly these records, as far as there are any."""
+    def _split_range(self, first: int, last: int) -> list[Run]:
+        """Return the batches within the range, after splitting those that cross its boundaries."""
         for offset in (first, last + 1):
-            at = self._index(offset)
-            if at < len(self.runs) and self.runs[at].first < offset:
-                self.runs.insert(at + 1, self.runs[at].cut(offset))
+            index = self._index(offset)
+            if index < len(self.runs) and self.runs[index].first < offset:
+                self.runs.insert(index + 1, self.runs[index].cut(offset))
         return self.runs[self._index(first) : self._index(last + 1)]
 
     def _extend(self, offset: int) -> None:
-        """What lies between the end and `offset` is free."""
+        """Advance `end` to `offset`, and add the offsets in between as available."""
         if offset > self.end:
             self.runs.append(Run(self.end, offset - 1))
             self.end = offset
 
     def _skip(self, first: int, last: int) -> None:
-        """Nobody gets these, if they are not held."""
+        """Archive the available records in a range that must not be delivered."""
         if last < first or last < self.start:
             return
         if first <= self.end <= last:
             self._extend(last + 1)
-        for run in self._between(first, last):
-            if run.is_free:
-                run.settle(ARCHIVED, run.deliveries)
+        for batch in self._split_range(first, last):
+            if batch.is_free:
+                batch.settle(ARCHIVED, batch.deliveries)
 
-    def _tidy(self) -> None:
-        """Neighbours of one fate become one, and what is done at the beginning goes."""
-        runs: list[Run] = []
-        for run in self.runs:
-            if runs and runs[-1].continues(run):
-                runs[-1].last = run.last
+    def _merge_batches(self) -> None:
+        """Merge adjacent batches with the same state, and advance the start offset."""
+        merged: list[Run] = []
+        for batch in self.runs:
+            if merged and merged[-1].continues(batch):
+                merged[-1].last = batch.last
             else:
-                runs.append(run)
-        self.runs = runs
-        self._move_start()
+                merged.append(batch)
+        self.runs = merged
+        self._advance_start()
 
-    def _move_start(self) -> None:
-        done = 0
-        for run in self.runs:
-            if not run.is_done:
+    def _advance_start(self) -> None:
+        complete = 0
+        for batch in self.runs:
+            if not batch.is_done:
                 break
-            done += 1
-        if done:
-            self.start = self.runs[done - 1].last + 1
-            del self.runs[:done]
-        self._free_from = max(self._free_from, self.start)
+            complete += 1
+        if complete:
+            self.start = self.runs[complete - 1].last + 1
+            del self.runs[:complete]
+        self._min_available = max(self._min_available, self.start)

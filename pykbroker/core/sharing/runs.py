@@ -1,4 +1,4 @@
-"""Neighbouring records of a shared partition that have one fate."""
+"""The in-flight batches of a share-partition. Kafka counterpart: InFlightBatch."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ NOBODY = ""
 
 
 class Handed(NamedTuple):
-    """Records that a member holds from now on. deliveries: how often they were handed out, with this time."""
+    """A range of records that a member has acquired. The delivery count includes this delivery."""
 
     first: int
     last: int
@@ -19,8 +19,12 @@ class Handed(NamedTuple):
 
 
 class Run:
-    """deliveries: how often the records were handed out. member_id, until_ms: who holds them, and for how long. size: of the
-    run when it was first handed out. pending: state and deliveries that are being written. is_rejected: by a member.
+    """A range of offsets with the same delivery state.
+
+    Attributes:
+        member_id, lock_expiry_ms: The owner and the expiry of the acquisition lock.
+        size: The number of offsets before any split.
+        pending: The state and delivery count that are being stored.
     """
 
     __slots__ = (
@@ -61,7 +65,7 @@ class Run:
         return self.state in DONE
 
     def cut(self, offset: int) -> Run:
-        """Ends before `offset`; the rest as a run of its own."""
+        """End this batch before `offset`, and return the rest as a new batch."""
         rest = Run(offset, self.last, self.state, self.deliveries)
         rest.member_id, rest.until_ms, rest.pending = self.member_id, self.until_ms, self.pending
         rest.size, rest.is_rejected = self.size, self.is_rejected
@@ -69,7 +73,6 @@ class Run:
         return rest
 
     def continues(self, other: Run) -> bool:
-        """Whether both can be one."""
         if self.pending is not None or other.pending is not None or self.state != other.state:
             return False
         return self.is_done or (

@@ -1,7 +1,7 @@
-"""Sessions of share group members with a leader (KIP-932): which partitions a member reads, without naming them each time.
+"""Share sessions, in which a leader remembers the partitions that a member fetches (KIP-932).
 
-A request names what is new and what it forgets. The epoch counts requests: 0 begins a session, -1 ends it. (Kafka:
-ShareSessionCache, SharePartitionManager.newContext)
+A request lists only added and forgotten partitions. The session epoch counts requests: 0 opens a session, and -1 closes
+it. Kafka counterparts: ShareSessionCache, SharePartitionManager.newContext.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
-BEGIN, END = 0, -1  # epochs
+BEGIN, END = 0, -1
 LAST = 2**31 - 1
 
 
@@ -24,8 +24,11 @@ class Sharer(NamedTuple):
 
 
 class ShareSession:
-    """epoch: of the next request. partitions: in the order in which they came. unheard: those of which the member has had no
-    answer yet. It is told of them also when there is nothing in them.
+    """One member's session.
+
+    Attributes:
+        epoch: The epoch that the next request must have.
+        unreported: The partitions that have not been in a response yet. They are included even without records.
     """
 
     __slots__ = ("epoch", "partitions", "unheard")
@@ -36,59 +39,59 @@ class ShareSession:
         self.unheard = set(self.partitions)
 
     def turn(self) -> list[TopicIdPartition]:
-        """All of them, each time beginning with another one."""
-        places = list(self.partitions)
-        at = self.epoch % len(places) if places else 0
-        return places[at:] + places[:at]
+        """Return the partitions, starting with a different one for each request so that none starves."""
+        ordered = list(self.partitions)
+        start = self.epoch % len(ordered) if ordered else 0
+        return ordered[start:] + ordered[:start]
 
 
 class Sessions:
-    """most: so many at a time."""
+    """The share sessions of a broker."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_sessions: int) -> None:
+        self._max_sessions = max_sessions
         self.by_member: dict[Sharer, ShareSession] = {}
         self.of_group: Counter[str] = Counter()
 
-    def begin(self, who: Sharer, partitions: Iterable[TopicIdPartition]) -> ShareSession:
-        """Raises: ApiError SHARE_SESSION_LIMIT_REACHED."""
-        if who not in self.by_member:
-            if len(self.by_member) >= self._most:
+    def begin(self, key: Sharer, partitions: Iterable[TopicIdPartition]) -> ShareSession:
+        """Open or replace a member's session. Raise SHARE_SESSION_LIMIT_REACHED if the cache is full."""
+        if key not in self.by_member:
+            if len(self.by_member) >= self._max_sessions:
                 raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
-            self.of_group[who.group_id] += 1
-        session = self.by_member[who] = ShareSession(partitions)
+            self.of_group[key.group_id] += 1
+        session = self.by_member[key] = ShareSession(partitions)
         return session
 
     def go_on(
         self,
-        who: Sharer,
+        key: Sharer,
         epoch: int,
         added: Iterable[TopicIdPartition] = (),
         forgotten: Collection[TopicIdPartition] = (),
     ) -> ShareSession:
-        """With the next request; with END nothing changes yet. Raises: ApiError SHARE_SESSION_NOT_FOUND,
-        INVALID_SHARE_SESSION_EPOCH."""
-        session = self.by_member.get(who)
+        """Validate the request's epoch and update the session. The final epoch changes nothing until `close` is called."""
+        session = self.by_member.get(key)
         if session is None:
             raise ApiError(ErrorCode.SHARE_SESSION_NOT_FOUND)
         if epoch == END:
             return session
         if epoch != session.epoch:
             raise ApiError(
-                ErrorCode.INVALID_SHARE_SESSION_EPOCH, f"the session is at {session.epoch}, not at {epoch}"
+                ErrorCode.INVALID_SHARE_SESSION_EPOCH,
+                f"expected share session epoch {session.epoch}, not {epoch}",
             )
         session.epoch = 1 if epoch == LAST else epoch + 1
-        session.unheard.update(place for place in added if place not in session.partitions)
+        session.unheard.update(partition for partition in added if partition not in session.partitions)
         session.partitions.update(dict.fromkeys(added))
-        for place in forgotten:
-            session.partitions.pop(place, None)
-            session.unheard.discard(place)
+        for partition in forgotten:
+            session.partitions.pop(partition, None)
+            session.unheard.discard(partition)
         return session
 
-    def end(self, who: Sharer) -> ShareSession | None:
-        session = self.by_member.pop(who, None)
+    def end(self, key: Sharer) -> ShareSession | None:
+        session = self.by_member.pop(key, None)
         if session is not None:
-            self.of_group[who.group_id] -= 1
-            if not self.of_group[who.group_id]:
-                del self.of_group[who.group_id]
+            self.of_group[key.group_id] -= 1
+            if not self.of_group[key.group_id]:
+                del self.of_group[key.group_id]
         return session

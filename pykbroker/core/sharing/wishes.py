@@ -1,4 +1,4 @@
-"""Which parts of a log a member of a share group is given for what it wants."""
+"""Selects the offset ranges that a ShareFetch request acquires."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from typing import NamedTuple
 
 
 class Span(NamedTuple):
-    """A batch of records as it stands in the log. is_skipped: nobody gets it, since its transaction was aborted, or it only
-    ends one."""
+    """The offset range of a record batch in the log. Control batches and aborted batches are skipped."""
 
     first: int
     last: int
@@ -16,8 +15,12 @@ class Span(NamedTuple):
 
 
 class Wish(NamedTuple):
-    """What a member wants. most: records; without is_strict a batch is given whole. row: so many records in a row of the
-    answer, if the batches allow it."""
+    """A member's limits in a ShareFetch request.
+
+    Attributes:
+        is_strict: `max_records` is a hard limit. Otherwise the last record batch is acquired in full.
+        batch_size: The preferred number of records per acquired range.
+    """
 
     member_id: str
     most: int
@@ -25,9 +28,9 @@ class Wish(NamedTuple):
     row: int = 500
 
 
-def last_to_take(spans: Sequence[Span], first: int, most: int, is_strict: bool) -> int:
-    """The last of `most` records from `first` on; or where its batch ends."""
-    last = first + most - 1
+def last_to_take(spans: Sequence[Span], first: int, max_records: int, is_strict: bool) -> int:
+    """Return the last of `max_records` offsets from `first`, or the end of its record batch if the limit is not strict."""
+    last = first + max_records - 1
     if not is_strict:
         for span in spans:
             if span.first <= last < span.last:
@@ -35,21 +38,21 @@ def last_to_take(spans: Sequence[Span], first: int, most: int, is_strict: bool) 
     return min(last, spans[-1].last)
 
 
-def rows(spans: Sequence[Span], first: int, most: int, wish: Wish) -> Iterator[tuple[int, int]]:
-    """Parts of the log that are handed out, from `first` on: neighbouring batches together, up to `wish.row` records."""
-    if most <= 0 or first > spans[-1].last:
+def rows(spans: Sequence[Span], first: int, max_records: int, request: Wish) -> Iterator[tuple[int, int]]:
+    """Yield the ranges to acquire from `first` on. Adjacent record batches are joined up to the request's batch size."""
+    if max_records <= 0 or first > spans[-1].last:
         return
-    last = last_to_take(spans, first, most, wish.is_strict)
+    last = last_to_take(spans, first, max_records, request.is_strict)
     begin = end = -1
     for span in spans:
         if span.is_skipped or span.last < first or span.first > last:
             continue
-        here, until = max(span.first, first), min(span.last, last)
-        if begin >= 0 and here == end + 1 and (here - begin < wish.row or wish.is_strict):
-            end = until
+        low, high = max(span.first, first), min(span.last, last)
+        if begin >= 0 and low == end + 1 and (low - begin < request.row or request.is_strict):
+            end = high
             continue
         if begin >= 0:
             yield begin, end
-        begin, end = here, until
+        begin, end = low, high
     if begin >= 0:
         yield begin, end

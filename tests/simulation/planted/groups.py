@@ -60,7 +60,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/groups/classic/machine.py",
-                "        turn.out.timers.extend(member.session_timer for member in group.members.values())\n",
+                "        ctx.out.timers.extend(member.session_timer for member in group.members.values())\n",
                 "",
             ),
         ),
@@ -72,8 +72,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/groups/consumer/reconcile.py",
-                "            if partition not in mine and group.owner(topic_id, partition) in (None, member_id)\n",
-                "            if partition not in mine\n",
+                "            if partition not in assigned and group.owner(topic_id, partition) in (None, member_id)\n",
+                "            if partition not in assigned\n",
             ),
         ),
     ),
@@ -123,8 +123,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/sharing/partition.py",
-                "if run.state == ACQUIRED and run.pending is None and run.until_ms <= now_ms",
-                "if run.state == ACQUIRED and run.until_ms <= now_ms",
+                "if batch.state == ACQUIRED and batch.pending is None and batch.until_ms <= now_ms",
+                "if batch.state == ACQUIRED and batch.until_ms <= now_ms",
             ),
         ),
     ),

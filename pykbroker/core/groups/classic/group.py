@@ -1,14 +1,14 @@
-"""A classic group: its members, who waits, and the state it is in. Bookkeeping only; decisions are made elsewhere.
+"""The state of a classic group. Kafka counterparts: ClassicGroup, ClassicGroupMember.
 
-Durable, written at the end of each rebalance and read back by replay: protocol type and name, generation, leader, and of
-each member its ids, client, timeouts, subscription and assignment. All else is volatile: after a restart a group is Stable
-or Empty, nobody waits, and members that were just joining join again.
+The record that ends each rebalance stores the protocol type and name, the generation, the leader, and each member's
+IDs, client, timeouts, subscription and assignment. Everything else is volatile: after a restart a group is Stable or
+Empty, and members that were joining must rejoin.
 
-Members are kept in the order in which they joined: the first one left becomes leader when the leader goes.
+Members are kept in join order, and the oldest one succeeds a leader that leaves.
 
-What members tell each other is opaque, with one exception: in groups of protocol type "consumer" it begins, in all versions,
-with an int16 version and an array of topic names (Kafka: ConsumerProtocol). Knowing these, the coordinator keeps the offsets
-of subscribed topics from expiring (KIP-211) and from deletion (KIP-496).
+Member metadata is opaque, with one exception. For the protocol type "consumer", every version starts with an int16
+version and an array of topic names (ConsumerProtocol). The coordinator reads them to protect the offsets of subscribed
+topics from expiration (KIP-211) and deletion (KIP-496).
 """
 
 from __future__ import annotations
@@ -26,14 +26,16 @@ from pykbroker.core.groups.records import GroupRecord, Record, StoredGroup, Stor
 from pykbroker.core.groups.turn import Turn, session_timer
 from wire.errors import ErrorCode
 
-CONSUMER = "consumer"  # the protocol type
-JOIN, SYNC = "join", "sync"  # what timers are for
+CONSUMER = "consumer"
+JOIN, SYNC = "join", "sync"  # Timer kinds.
 
 
 class ClassicMember:
-    """One member. assignment: what the leader gave it, opaque. join_ticket, sync_ticket: its request that waits.
+    """A member of a classic group.
 
-    is_new: it waits in its first JoinGroup, so its session may expire while it waits.
+    Attributes:
+        join_ticket, sync_ticket: Its parked JoinGroup and SyncGroup requests.
+        is_new: It is in its first JoinGroup, so its session can expire although the request is parked.
     """
 
     __slots__ = (
@@ -76,12 +78,12 @@ class ClassicMember:
         self.set_session_timeout(group_id, session_timeout_ms)
 
     def set_session_timeout(self, group_id: str, timeout_ms: int) -> None:
-        """The timer is made once and set anew by each heartbeat."""
+        """Set the timeout and build the timer, which every heartbeat reuses."""
         self.session_timeout_ms = timeout_ms
         self.session_timer = session_timer(group_id, self.member_id, timeout_ms)
 
     def metadata(self, protocol_name: str | None) -> bytes:
-        """Its metadata for one protocol; empty if it does not offer that."""
+        """Return the member's metadata for a protocol, or no bytes if it does not support that protocol."""
         for protocol in self.protocols:
             if protocol.name == protocol_name:
                 return protocol.metadata
@@ -101,10 +103,14 @@ class ClassicMember:
 
 
 class ClassicGroup(Group):
-    """See the head of this file. state_timestamp_ms: wall clock of the last change of state, -1 unknown.
+    """A group that uses JoinGroup and SyncGroup.
 
-    static_ids: instance id -> member id. pending_ids: handed out with MEMBER_ID_REQUIRED, not yet come back.
-    unsynced_ids: joined this generation, have not asked for their assignment. offers: protocol -> members that offer it.
+    Attributes:
+        state_timestamp_ms: The wall-clock time of the last state change, or -1.
+        static_ids: The member ID for each instance ID.
+        pending_ids: IDs that were returned with MEMBER_ID_REQUIRED and have not rejoined.
+        unsynced_ids: Members of this generation that have not sent SyncGroup.
+        protocol_counts: The number of members that support each protocol.
     """
 
     group_type = CLASSIC
@@ -123,8 +129,8 @@ class ClassicGroup(Group):
         self.pending_ids: set[str] = set()
         self.unsynced_ids: set[str] = set()
         self.offers: dict[str, int] = {}
-        self.joining = 0  # members that wait in a JoinGroup
-        self.member_came = False  # since the initial delay began
+        self.joining = 0  # The number of parked JoinGroup requests.
+        self.member_came = False  # During the current initial delay.
         self.subscribed_topics: frozenset[str] | None = None
         self.stored: StoredGroup | None = None
         self.join_key = (JOIN, group_id)
@@ -132,7 +138,6 @@ class ClassicGroup(Group):
 
     @classmethod
     def restored(cls, group_id: str, stored: StoredGroup) -> ClassicGroup:
-        """A group as its last record says."""
         group = cls(group_id, stored.state_timestamp_ms)
         for member in stored.members:
             group.add(
@@ -155,14 +160,14 @@ class ClassicGroup(Group):
     # --- state -------------------------------------------------------------------------------------------------------
 
     def move(self, state: ClassicGroupState, now_ms: int) -> None:
-        """Raises: IllegalMove, and nothing has changed."""
+        """Change the state. An invalid transition raises an exception and changes nothing."""
         check_move(MOVES, f"group {self.group_id}", self.state, state)
         self.previous_state = self.state
         self.state = state
         self.state_timestamp_ms = now_ms
 
     def settle(self, stored: StoredGroup) -> None:
-        """Become what a record says: Stable with these assignments, or Empty."""
+        """Adopt a stored generation, which makes the group Stable or Empty."""
         target = ClassicGroupState.STABLE if stored.members else ClassicGroupState.EMPTY
         if self.state is not target:
             self.move(target, stored.state_timestamp_ms)
@@ -177,7 +182,7 @@ class ClassicGroup(Group):
         self.stored = stored
 
     def to_store(self, assignments: Mapping[str, bytes] | None = None) -> StoredGroup:
-        """The generation as it is to be written; `assignments` replaces what members have (missing: empty)."""
+        """Return the generation to store. If `assignments` is given, members that it omits get an empty assignment."""
         members = tuple(
             member.stored(
                 self.protocol_name,
@@ -214,7 +219,7 @@ class ClassicGroup(Group):
         self.pending_ids.discard(member.member_id)
 
     def remove(self, member_id: str) -> ClassicMember | None:
-        """Take a member out; its tickets are the caller's to answer."""
+        """Remove a member. The caller must reply to its parked requests."""
         self.pending_ids.discard(member_id)
         self.unsynced_ids.discard(member_id)
         member = self.members.pop(member_id, None)
@@ -230,7 +235,7 @@ class ClassicGroup(Group):
         return member
 
     def rename(self, member: ClassicMember, new_id: str) -> None:
-        """A static member came back: same place, same assignment, new member id (KIP-345)."""
+        """Give a restarted static member its new ID. It keeps its position and its assignment (KIP-345)."""
         old_id = member.member_id
         assert member.instance_id is not None
         assert member.join_ticket is None
@@ -248,7 +253,6 @@ class ClassicGroup(Group):
             self.unsynced_ids.add(new_id)
 
     def offer(self, member: ClassicMember, protocols: tuple[JoinProtocol, ...]) -> None:
-        """A member joins again, maybe with other protocols or metadata."""
         self.count_offers(member.protocols, -1)
         member.protocols = protocols
         self.count_offers(protocols, 1)
@@ -272,8 +276,8 @@ class ClassicGroup(Group):
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 
-    def commit_error(self, turn: Turn, command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
-        """Kafka: ClassicGroup.validateOffsetCommit. A commit also keeps the member's session alive."""
+    def commit_error(self, ctx: Turn, command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
+        """Validate a commit. A valid one also restarts the member's session timer."""
         if command.generation < 0 and self.is_empty:
             return ErrorCode.NONE
         if command.generation >= 0 or command.member_id or command.instance_id is not None:
@@ -283,13 +287,12 @@ class ClassicGroup(Group):
             if command.generation != self.generation:
                 return ErrorCode.ILLEGAL_GENERATION
         elif not self.is_empty and command.producer is None:
-            return (
-                ErrorCode.UNKNOWN_MEMBER_ID
-            )  # a consumer without group management in a group that has members
+            # A consumer without group management cannot commit to a group that has members.
+            return ErrorCode.UNKNOWN_MEMBER_ID
         if self.state is ClassicGroupState.COMPLETING_REBALANCE and command.producer is None:
             return ErrorCode.REBALANCE_IN_PROGRESS
         if command.member_id in self.members:
-            turn.out.timers.append(self.members[command.member_id].session_timer)
+            ctx.out.timers.append(self.members[command.member_id].session_timer)
         return ErrorCode.NONE
 
     @property
@@ -298,8 +301,7 @@ class ClassicGroup(Group):
 
     @property
     def unused_since_ms(self) -> int:
-        """Offsets of a simple group count from their commit, and those of an empty group from when it became empty; of a
-        consumer group at work only topics that nobody subscribes to any more get old, from their commit."""
+        """When the group became empty. In a simple group or one with members, retention counts from each commit."""
         return self.state_timestamp_ms if self.is_empty and self.protocol_type is not None else -1
 
     def uses_offsets_of(self, topic: str) -> bool:
@@ -308,7 +310,7 @@ class ClassicGroup(Group):
         is_known = self.state is ClassicGroupState.STABLE and self.subscribed_topics is not None
         return not is_known or self.is_subscribed_to(topic)
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     @property
     def protocol(self) -> str:
@@ -326,7 +328,7 @@ class ClassicGroup(Group):
         yield GroupRecord(self.group_id, None)
 
     def member_error(self, member_id: str, instance_id: str | None) -> ErrorCode:
-        """Is this a member of the group (KIP-345: is it still the one that owns its instance id)."""
+        """Check that the member exists, and that a static member still owns its instance ID (KIP-345)."""
         if instance_id is not None:
             owner = self.static_ids.get(instance_id)
             if owner is None:
@@ -337,7 +339,7 @@ class ClassicGroup(Group):
 
     @property
     def next_generation(self) -> int:
-        """After the last that an int32 holds comes 0."""
+        """The next generation, which wraps to 0 after the largest int32."""
         return (self.generation + 1) & 0x7FFFFFFF
 
     @property
@@ -346,7 +348,6 @@ class ClassicGroup(Group):
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """The longest that any member asks for."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
     @property
@@ -354,7 +355,7 @@ class ClassicGroup(Group):
         return self.protocol_type == CONSUMER
 
     def supports(self, protocol_type: str, protocols: Iterable[JoinProtocol]) -> bool:
-        """May a member with these protocols be in the group: same type, and one protocol that all members offer."""
+        """Return whether a joining member has the group's protocol type and a protocol that all members support."""
         if self.state is ClassicGroupState.EMPTY:
             return bool(protocol_type) and any(True for _ in protocols)
         count = len(self.members)
@@ -363,7 +364,9 @@ class ClassicGroup(Group):
         )
 
     def select_protocol(self) -> str:
-        """Each member votes for the first in its list that all offer; most votes win, the earlier vote on a tie."""
+        """Select the protocol by vote. Each member votes for its first choice that all support, and earlier votes win
+        ties.
+        """
         count = len(self.members)
         votes: dict[str, int] = {}
         for member in self.members.values():
@@ -374,20 +377,20 @@ class ClassicGroup(Group):
         return max(votes, key=votes.__getitem__)
 
     def compute_subscribed_topics(self) -> frozenset[str] | None:
-        """What the members of a consumer group read; None if that is not to be known."""
+        """Return the topics that the members subscribe to, or None if they are unknown."""
         if not self.uses_consumer_protocol:
             return None
         return subscribed_topics(member.metadata(self.protocol_name) for member in self.members.values())
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """A consumer group of which we do not know the topics counts as subscribed to all."""
+        """Return whether the group subscribes to the topic. Consumers with unreadable metadata subscribe to all topics."""
         if self.subscribed_topics is None:
             return self.uses_consumer_protocol
         return topic in self.subscribed_topics
 
 
 def subscribed_topics(metadatas: Iterable[bytes]) -> frozenset[str] | None:
-    """The topics of all members; None if any member's metadata is not what a consumer writes."""
+    """Return the topics of all subscriptions, or None if any of them is malformed."""
     topics: set[str] = set()
     try:
         for metadata in metadatas:
@@ -400,12 +403,12 @@ def subscribed_topics(metadatas: Iterable[bytes]) -> frozenset[str] | None:
 def read_topics(metadata: bytes, topics: set[str]) -> None:
     version, count = struct.unpack_from(">hi", metadata)
     if version < 0 or not 0 <= count <= len(metadata) // 2:
-        raise ValueError("not a subscription")
+        raise ValueError("invalid subscription version or topic count")
     position = 6
     for _ in range(count):
         (length,) = struct.unpack_from(">h", metadata, position)
         end = position + 2 + length
         if length < 0 or end > len(metadata):
-            raise ValueError("a topic name that does not fit")
+            raise ValueError("invalid topic name length")
         topics.add(metadata[position + 2 : end].decode())
         position = end

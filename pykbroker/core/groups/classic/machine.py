@@ -1,7 +1,7 @@
-"""Groups of the classic protocol, whose members share out what they read among themselves.
+"""Classic groups, in which a member (the leader) computes the assignment.
 
-join.py             JoinGroup                          group.py    a group as it stands
-rebalance.py        how a rebalance goes, SyncGroup    states.py   states and legal moves
+join.py             JoinGroup                          group.py    the state of a group
+rebalance.py        rebalance phases, SyncGroup        states.py   states and transitions
 member_sessions.py  Heartbeat, LeaveGroup, timeouts
 """
 
@@ -48,48 +48,48 @@ TIMERS: Mapping[type, Callable[[Turn, ClassicGroup, Any], None]] = {
 
 
 class ClassicGroups(Groups):
-    def _known(self, group_id: str) -> ClassicGroup | None:
+    def _find(self, group_id: str) -> ClassicGroup | None:
         group = self.directory.by_id.get(group_id)
         return group if isinstance(group, ClassicGroup) else None
 
-    def decide(self, turn: Turn, command: Any, ticket: Ticket | None) -> None:
-        group = self._known(command.group_id)
+    def decide(self, ctx: Turn, command: Any, ticket: Ticket | None) -> None:
+        group = self._find(command.group_id)
         if isinstance(command, DescribeGroup):
-            turn.out.reply(ticket, None if group is None else describe(group))
+            ctx.out.reply(ticket, None if group is None else describe(group))
         elif isinstance(command, Join):
             assert ticket is not None
-            self._join(turn, command, ticket)
+            self._join(ctx, command, ticket)
         elif (on_timer := TIMERS.get(type(command))) is not None:
-            if group is not None:  # it may be gone by now
-                on_timer(turn, group, command)
+            if group is not None:  # The group may have been deleted since the timer started.
+                on_timer(ctx, group, command)
         elif group is None or not command.group_id:
-            turn.out.reply(ticket, stranger(command))
+            ctx.out.reply(ticket, stranger(command))
         elif isinstance(command, Leave):
-            turn.out.reply(ticket, leave(turn, group, command))
+            ctx.out.reply(ticket, leave(ctx, group, command))
         elif isinstance(command, Sync):
             assert ticket is not None
-            rebalance.sync(turn, group, command, ticket)
+            rebalance.sync(ctx, group, command, ticket)
 
-    def _join(self, turn: Turn, command: Join, ticket: Ticket[JoinResult]) -> None:
+    def _join(self, ctx: Turn, command: Join, ticket: Ticket[JoinResult]) -> None:
         group_id = command.group_id
         other = self.directory.by_id.get(group_id)
-        group = self._known(group_id)
-        error = request_error(turn.rules, command)
+        group = self._find(group_id)
+        error = request_error(ctx.rules, command)
         if error is ErrorCode.NONE and group is None:
             if other is not None and (other.members or not other.keeps_offsets):
-                refuse(turn, ticket, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+                refuse(ctx, ticket, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
                 return
             if command.member_id:
                 error = ErrorCode.UNKNOWN_MEMBER_ID
         if error is not ErrorCode.NONE:
-            refuse(turn, ticket, error, command.member_id)
+            refuse(ctx, ticket, error, command.member_id)
         elif group is not None:
-            join(turn, group, command, ticket)
+            join(ctx, group, command, ticket)
         else:
             if other is not None:
-                turn.out.records.extend(other.tombstones())  # its offsets are the classic group's now
-            group = self.directory.by_id[group_id] = ClassicGroup(group_id, turn.now_ms)
-            join(turn, group, command, ticket)
+                ctx.out.records.extend(other.tombstones())  # The classic group inherits the offsets.
+            group = self.directory.by_id[group_id] = ClassicGroup(group_id, ctx.now_ms)
+            join(ctx, group, command, ticket)
 
     def applied(self, group: ClassicGroup | None, record: GroupRecord) -> ClassicGroup | None:
         stored = record.stored
@@ -102,11 +102,12 @@ class ClassicGroups(Groups):
             return group
         return ClassicGroup.restored(record.group_id, stored)
 
-    def begin(self, turn: Turn, group: ClassicGroup) -> None:
-        """A group over group.max.size, which was lowered, rebalances."""
-        turn.out.timers.extend(member.session_timer for member in group.members.values())
-        if len(group.members) > turn.rules.max_size:
-            rebalance.prepare(turn, group, "it is over group.max.size")
+    def begin(self, ctx: Turn, group: ClassicGroup) -> None:
+        """Start the session timers, and rebalance if `group.max.size` was lowered below the group's size."""
+        ctx.out.timers.extend(member.session_timer for member in group.members.values())
+        if len(group.members) > ctx.rules.max_size:
+            reason = f"its {len(group.members)} members exceed group.max.size={ctx.rules.max_size}"
+            rebalance.prepare(ctx, group, reason)
 
     def parked(self) -> Iterator[Ticket]:
         for group in self.directory.by_id.values():
@@ -115,7 +116,6 @@ class ClassicGroups(Groups):
 
 
 def stranger(command: Any) -> ErrorCode | SyncResult | LeaveResult:
-    """The answer where there is no such group."""
     error = ErrorCode.UNKNOWN_MEMBER_ID if command.group_id else ErrorCode.INVALID_GROUP_ID
     if isinstance(command, Sync):
         return SyncResult(error)
@@ -123,12 +123,12 @@ def stranger(command: Any) -> ErrorCode | SyncResult | LeaveResult:
         return error
     if not command.group_id:
         return LeaveResult(error)
-    left = tuple(LeftMember(each.member_id, each.instance_id, error) for each in command.members)
-    return LeaveResult(ErrorCode.NONE, left)
+    results = tuple(LeftMember(each.member_id, each.instance_id, error) for each in command.members)
+    return LeaveResult(ErrorCode.NONE, results)
 
 
 def describe(group: ClassicGroup) -> GroupDescription:
-    """Protocol and metadata are settled only while the group is stable."""
+    """Describe the group. The protocol and the member metadata are reported only while it is stable."""
     stable = group.state is ClassicGroupState.STABLE
     members = tuple(
         DescribedMember(

@@ -1,4 +1,4 @@
-"""How long a member is one: Heartbeat begins its session anew, LeaveGroup ends it, and so does its timeout."""
+"""Heartbeat, LeaveGroup and session expiration for members of classic groups."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from wire.errors import ErrorCode
 
 
 def heartbeat(out: Decision[Record], group: ClassicGroup, command: Heartbeat) -> ErrorCode:
-    """A member lives: its session begins anew."""
+    """Validate the member and restart its session timer."""
     member = group.members.get(command.member_id)
     if member is None or command.instance_id is not None:
         error = group.member_error(command.member_id, command.instance_id)
@@ -39,49 +39,49 @@ def heartbeat(out: Decision[Record], group: ClassicGroup, command: Heartbeat) ->
     return ErrorCode.NONE
 
 
-def leave(turn: Turn, group: ClassicGroup, command: Leave) -> LeaveResult:
-    """Each member for itself; one rebalance for all that left."""
-    left = tuple(
-        LeftMember(member.member_id, member.instance_id, leave_one(turn, group, member))
+def leave(ctx: Turn, group: ClassicGroup, command: Leave) -> LeaveResult:
+    """Remove each listed member, then start one rebalance for all of them."""
+    results = tuple(
+        LeftMember(member.member_id, member.instance_id, leave_one(ctx, group, member))
         for member in command.members
     )
     reasons = [
-        f"{member.member_id or member.instance_id} leaves ({member.reason or 'no reason given'})"
-        for member, result in zip(command.members, left, strict=True)
+        f"member {member.member_id or member.instance_id} left ({member.reason or 'no reason given'})"
+        for member, result in zip(command.members, results, strict=True)
         if result.error is ErrorCode.NONE
     ]
     if reasons and group.state is not ClassicGroupState.EMPTY:
-        prepare_or_complete(turn, group, "; ".join(reasons))
-    return LeaveResult(ErrorCode.NONE, left)
+        prepare_or_complete(ctx, group, "; ".join(reasons))
+    return LeaveResult(ErrorCode.NONE, results)
 
 
-def leave_one(turn: Turn, group: ClassicGroup, leaving: LeavingMember) -> ErrorCode:
+def leave_one(ctx: Turn, group: ClassicGroup, leaving: LeavingMember) -> ErrorCode:
     member_id = leaving.member_id
     if not member_id:
-        # An administrator names the instance id only.
+        # An admin client specifies only the instance ID.
         owner = group.static_ids.get(leaving.instance_id or "")
         if owner is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         member_id = owner
     elif member_id in group.pending_ids:
-        turn.out.cancel((SESSION, group.group_id, member_id))
+        ctx.out.cancel((SESSION, group.group_id, member_id))
     else:
         error = group.member_error(member_id, leaving.instance_id)
         if error is not ErrorCode.NONE:
             return error
-    remove_member(turn, group, member_id)
+    remove_member(ctx, group, member_id)
     return ErrorCode.NONE
 
 
-def session_expired(turn: Turn, group: ClassicGroup, command: SessionExpired) -> None:
+def session_expired(ctx: Turn, group: ClassicGroup, command: SessionExpired) -> None:
     member = group.members.get(command.member_id)
     if member is None:
         if command.member_id in group.pending_ids:
             group.pending_ids.discard(command.member_id)
-            complete_join_if_ready(turn, group)
+            complete_join_if_ready(ctx, group)
         return
-    waits = member.join_ticket is not None or member.sync_ticket is not None
-    if waits and not member.is_new:
-        return  # It cannot heartbeat while it waits; its answer begins its session anew.
-    remove_member(turn, group, command.member_id)
-    prepare_or_complete(turn, group, f"the session of {command.member_id} expired")
+    is_parked = member.join_ticket is not None or member.sync_ticket is not None
+    if is_parked and not member.is_new:
+        return  # It cannot heartbeat while its request is parked. The response restarts its session.
+    remove_member(ctx, group, command.member_id)
+    prepare_or_complete(ctx, group, f"the session of member {command.member_id} expired")

@@ -1,13 +1,13 @@
-"""How a rebalance goes: prepare, wait for all to join, next generation, wait for all to sync.
+"""The phases of a classic rebalance. Kafka counterpart: the classic group methods of GroupMetadataManager.
 
-    prepare          members that wait for an assignment are sent back; the wait for JoinGroups begins: the initial delay for
-                     a group that was empty, else the longest rebalance timeout of its members
-    complete_join    all have joined, or time is over: dynamic members that did not join are out (static ones may stay), a
-                     leader that did not join is replaced, the generation goes up, every JoinGroup is answered
-    sync             a member asks for its assignment
-    complete_sync    the leader's SyncGroup says who gets what: the generation is stored, every SyncGroup is answered
+1. `prepare` fails the parked SyncGroup requests and waits for JoinGroup requests. The wait is the initial delay if the
+   group was empty, and otherwise the largest rebalance timeout of its members.
+2. `complete_join` runs when all members have joined or the wait ends. It removes dynamic members that did not join,
+   replaces a leader that did not, increments the generation, and sends the JoinGroup responses.
+3. `sync` parks each member's SyncGroup request.
+4. `complete_sync` stores the leader's assignment and sends the SyncGroup responses.
 
-A group whose last member is gone goes to Empty by the record that says so. Kafka: GroupMetadataManager, the classic part.
+A group becomes Stable or Empty only when its record is applied.
 """
 
 from __future__ import annotations
@@ -34,105 +34,107 @@ from wire.errors import ErrorCode
 CAN_REBALANCE = (ClassicGroupState.EMPTY, ClassicGroupState.STABLE, ClassicGroupState.COMPLETING_REBALANCE)
 
 
-def prepare_or_complete(turn: Turn, group: ClassicGroup, reason: str) -> None:
-    """Something changed: begin a rebalance, or see whether the one that is under way has all it waits for."""
+def prepare_or_complete(ctx: Turn, group: ClassicGroup, reason: str) -> None:
+    """Start a rebalance, or complete the join phase of the current one if all members have joined."""
     if group.state in CAN_REBALANCE:
-        prepare(turn, group, reason)
+        prepare(ctx, group, reason)
     else:
-        complete_join_if_ready(turn, group)
+        complete_join_if_ready(ctx, group)
 
 
-def prepare(turn: Turn, group: ClassicGroup, reason: str) -> None:
-    out = turn.out
+def prepare(ctx: Turn, group: ClassicGroup, reason: str) -> None:
+    out = ctx.out
     if group.state is ClassicGroupState.COMPLETING_REBALANCE:
-        send_back(turn, group, ErrorCode.REBALANCE_IN_PROGRESS)
+        send_back(ctx, group, ErrorCode.REBALANCE_IN_PROGRESS)
     group.unsynced_ids.clear()
     out.cancel(group.sync_key)
     initial = group.state is ClassicGroupState.EMPTY
-    group.move(ClassicGroupState.PREPARING_REBALANCE, turn.now_ms)
-    out.notes.append(f"group {group.group_id} rebalances from generation {group.generation}: {reason}")
+    group.move(ClassicGroupState.PREPARING_REBALANCE, ctx.now_ms)
+    out.notes.append(
+        f"Preparing to rebalance group {group.group_id} from generation {group.generation}: {reason}"
+    )
     if initial:
-        delay_ms = turn.rules.initial_rebalance_delay_ms
+        delay_ms = ctx.rules.initial_rebalance_delay_ms
         remaining_ms = max(group.rebalance_timeout_ms - delay_ms, 0)
         group.member_came = False
         out.timers.append(
             Timer(group.join_key, delay_ms, InitialDelayOver(group.group_id, delay_ms, remaining_ms))
         )
     elif group.all_joined:
-        complete_join(turn, group)
+        complete_join(ctx, group)
     else:
-        wait_for_joins(turn, group)
+        wait_for_joins(ctx, group)
 
 
-def became_classic(turn: Turn, group: ClassicGroup, _command: GroupBecameClassic) -> None:
-    """It was a consumer group, and somebody has left it: the partitions of that one are nobody's."""
+def became_classic(ctx: Turn, group: ClassicGroup, _command: GroupBecameClassic) -> None:
+    """Rebalance a downgraded group to redistribute the partitions of the member that left."""
     if group.state is ClassicGroupState.STABLE:
-        prepare(turn, group, "the last member of the consumer protocol is gone")
+        prepare(ctx, group, "the last consumer protocol member left")
 
 
-def wait_for_joins(turn: Turn, group: ClassicGroup) -> None:
+def wait_for_joins(ctx: Turn, group: ClassicGroup) -> None:
     expired = JoinExpired(group.group_id)
-    turn.out.timers.append(Timer(group.join_key, group.rebalance_timeout_ms, expired))
+    ctx.out.timers.append(Timer(group.join_key, group.rebalance_timeout_ms, expired))
 
 
-def send_back(turn: Turn, group: ClassicGroup, error: ErrorCode) -> None:
-    """Nobody gets an assignment of this generation."""
+def send_back(ctx: Turn, group: ClassicGroup, error: ErrorCode) -> None:
+    """Clear all assignments, and fail the parked SyncGroup requests."""
     for member in group.members.values():
         member.assignment = b""
-        answer_sync(turn, member, SyncResult(error))
+        answer_sync(ctx, member, SyncResult(error))
 
 
-def initial_delay_over(turn: Turn, group: ClassicGroup, command: InitialDelayOver) -> None:
-    """Wait on while members keep coming, up to the rebalance timeout in all (KIP-134)."""
+def initial_delay_over(ctx: Turn, group: ClassicGroup, command: InitialDelayOver) -> None:
+    """Extend the delay while new members keep joining, up to the rebalance timeout in total (KIP-134)."""
     if group.state is not ClassicGroupState.PREPARING_REBALANCE:
         return
     if not group.member_came or command.remaining_ms == 0:
-        complete_join(turn, group)
+        complete_join(ctx, group)
         return
     group.member_came = False
-    delay_ms = min(turn.rules.initial_rebalance_delay_ms, command.remaining_ms)
+    delay_ms = min(ctx.rules.initial_rebalance_delay_ms, command.remaining_ms)
     remaining_ms = max(command.remaining_ms - command.delay_ms, 0)
-    again = InitialDelayOver(group.group_id, delay_ms, remaining_ms)
-    turn.out.timers.append(Timer(group.join_key, delay_ms, again))
+    extended = InitialDelayOver(group.group_id, delay_ms, remaining_ms)
+    ctx.out.timers.append(Timer(group.join_key, delay_ms, extended))
 
 
-def join_expired(turn: Turn, group: ClassicGroup, _command: JoinExpired) -> None:
+def join_expired(ctx: Turn, group: ClassicGroup, _command: JoinExpired) -> None:
     if group.state is ClassicGroupState.PREPARING_REBALANCE:
-        complete_join(turn, group)
+        complete_join(ctx, group)
 
 
-def complete_join_if_ready(turn: Turn, group: ClassicGroup) -> None:
-    """All are here; but a group that was empty waits for its delay in any case."""
+def complete_join_if_ready(ctx: Turn, group: ClassicGroup) -> None:
+    """Complete the join phase if all members have joined. A group that was empty waits for its initial delay."""
     if (
         group.state is ClassicGroupState.PREPARING_REBALANCE
         and group.previous_state is not ClassicGroupState.EMPTY
         and group.all_joined
     ):
-        complete_join(turn, group)
+        complete_join(ctx, group)
 
 
-def complete_join(turn: Turn, group: ClassicGroup) -> None:
-    """The wait is over. Called in PreparingRebalance only."""
-    out = turn.out
+def complete_join(ctx: Turn, group: ClassicGroup) -> None:
+    """End the join phase. The group must be in PreparingRebalance."""
+    out = ctx.out
     out.cancel(group.join_key)
     late = [m for m in group.members.values() if m.join_ticket is None and m.instance_id is None]
     for member in late:
-        remove_member(turn, group, member.member_id)
+        remove_member(ctx, group, member.member_id)
     if late:
         out.notes.append(
-            f"group {group.group_id} goes on without {len(late)} members that did not join in time"
+            f"Removed {len(late)} members from group {group.group_id}: they did not rejoin within the rebalance timeout"
         )
     if not group.members:
-        become_empty(turn, group)
+        become_empty(ctx, group)
     elif elect_leader(group):
-        next_generation(turn, group)
+        next_generation(ctx, group)
     else:
-        # Only static members are left and none has joined: wait on, until their sessions expire.
-        wait_for_joins(turn, group)
+        # Only static members remain, and none has rejoined. Keep waiting until their sessions expire.
+        wait_for_joins(ctx, group)
 
 
 def elect_leader(group: ClassicGroup) -> bool:
-    """Keep a leader that has joined, else take the first member that has. False if none has."""
+    """Keep the leader if it has rejoined, or elect the first member that has. Return False if none has."""
     leader = group.members.get(group.leader or "")
     if leader is not None and leader.join_ticket is not None:
         return True
@@ -143,25 +145,25 @@ def elect_leader(group: ClassicGroup) -> bool:
     return False
 
 
-def become_empty(turn: Turn, group: ClassicGroup) -> None:
-    """Applying the record makes it so."""
-    stored = StoredGroup(group.protocol_type or "", group.next_generation, None, None, turn.now_ms)
-    turn.out.records.append(GroupRecord(group.group_id, stored))
-    turn.out.notes.append(f"group {group.group_id} is empty, generation {stored.generation}")
+def become_empty(ctx: Turn, group: ClassicGroup) -> None:
+    """Write the record that makes the group Empty."""
+    stored = StoredGroup(group.protocol_type or "", group.next_generation, None, None, ctx.now_ms)
+    ctx.out.records.append(GroupRecord(group.group_id, stored))
+    ctx.out.notes.append(f"Group {group.group_id} is empty at generation {stored.generation}")
 
 
-def next_generation(turn: Turn, group: ClassicGroup) -> None:
-    out = turn.out
+def next_generation(ctx: Turn, group: ClassicGroup) -> None:
+    out = ctx.out
     group.generation = group.next_generation
     group.protocol_name = group.select_protocol()
     group.subscribed_topics = group.compute_subscribed_topics()
-    group.move(ClassicGroupState.COMPLETING_REBALANCE, turn.now_ms)
+    group.move(ClassicGroupState.COMPLETING_REBALANCE, ctx.now_ms)
     group.unsynced_ids = set(group.members)
     out.notes.append(
-        f"group {group.group_id} has generation {group.generation} with {len(group.members)} members"
+        f"Group {group.group_id} started generation {group.generation} with {len(group.members)} members"
     )
     for member in group.members.values():
-        answer_join(turn, group, member, generation_for(group, member))
+        answer_join(ctx, group, member, generation_for(group, member))
         member.is_new = False
         out.timers.append(member.session_timer)
     expired = SyncExpired(group.group_id, group.generation)
@@ -169,7 +171,7 @@ def next_generation(turn: Turn, group: ClassicGroup) -> None:
 
 
 def generation_for(group: ClassicGroup, member: ClassicMember) -> JoinResult:
-    """What a JoinGroup gets when the generation stands: the leader sees all members."""
+    """Return the JoinGroup response for the current generation."""
     return JoinResult(
         member_id=member.member_id,
         generation=group.generation,
@@ -187,24 +189,24 @@ def joined_members(group: ClassicGroup) -> tuple[JoinedMember, ...]:
     )
 
 
-def sync(turn: Turn, group: ClassicGroup, command: Sync, ticket: Ticket[SyncResult]) -> None:
+def sync(ctx: Turn, group: ClassicGroup, command: Sync, ticket: Ticket[SyncResult]) -> None:
     error = sync_error(group, command)
     if error is not ErrorCode.NONE:
-        turn.out.reply(ticket, SyncResult(error))
+        ctx.out.reply(ticket, SyncResult(error))
         return
     member = group.members[command.member_id]
     group.unsynced_ids.discard(command.member_id)
     if not group.unsynced_ids:
-        turn.out.cancel(group.sync_key)
+        ctx.out.cancel(group.sync_key)
     if group.state is ClassicGroupState.STABLE:
         result = SyncResult(ErrorCode.NONE, group.protocol_type, group.protocol_name, member.assignment)
-        turn.out.reply(ticket, result)
+        ctx.out.reply(ticket, result)
         return
-    # The same member's SyncGroup that still waits belongs to a connection that its client gave up.
-    answer_sync(turn, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
+    # An earlier SyncGroup that is still parked came from a connection that the client has abandoned.
+    answer_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
     member.sync_ticket = ticket
     if group.leader == command.member_id:
-        complete_sync(turn, group, command.assignments)
+        complete_sync(ctx, group, command.assignments)
 
 
 def sync_error(group: ClassicGroup, command: Sync) -> ErrorCode:
@@ -222,63 +224,65 @@ def sync_error(group: ClassicGroup, command: Sync) -> ErrorCode:
     return ErrorCode.NONE
 
 
-def differs(asked: str | None, actual: str | None) -> bool:
-    """KIP-559: a client that names its protocol must name the group's."""
-    return asked is not None and actual is not None and asked != actual
+def differs(requested: str | None, actual: str | None) -> bool:
+    """Return whether the client names a protocol other than the group's (KIP-559)."""
+    return requested is not None and actual is not None and requested != actual
 
 
-def complete_sync(turn: Turn, group: ClassicGroup, assignments: Mapping[str, bytes]) -> None:
-    """The leader has decided. The record, once applied, makes the group Stable."""
+def complete_sync(ctx: Turn, group: ClassicGroup, assignments: Mapping[str, bytes]) -> None:
+    """Store the leader's assignment and send the SyncGroup responses."""
     stored = group.to_store(assignments)
-    record = turn.written(GroupRecord(group.group_id, stored))
+    record = ctx.written(GroupRecord(group.group_id, stored))
     if record is None:
-        send_back(turn, group, ErrorCode.UNKNOWN_SERVER_ERROR)
-        prepare(turn, group, "the leader's assignment is larger than max.message.bytes")
+        send_back(ctx, group, ErrorCode.UNKNOWN_SERVER_ERROR)
+        prepare(ctx, group, "the leader's assignment is larger than max.message.bytes")
         return
-    turn.out.records.append(record)
-    for kept in stored.members:
-        member = group.members[kept.member_id]
-        result = SyncResult(ErrorCode.NONE, group.protocol_type, group.protocol_name, kept.assignment)
-        answer_sync(turn, member, result)
+    ctx.out.records.append(record)
+    for stored_member in stored.members:
+        member = group.members[stored_member.member_id]
+        result = SyncResult(
+            ErrorCode.NONE, group.protocol_type, group.protocol_name, stored_member.assignment
+        )
+        answer_sync(ctx, member, result)
 
 
-def sync_expired(turn: Turn, group: ClassicGroup, command: SyncExpired) -> None:
-    """Members that joined and never asked for their assignment hold up the others (KAFKA-13435)."""
+def sync_expired(ctx: Turn, group: ClassicGroup, command: SyncExpired) -> None:
+    """Remove members that joined but never sent SyncGroup, so that they do not block the others (KAFKA-13435)."""
     if command.generation != group.generation or not group.unsynced_ids:
         return
     if group.state not in (ClassicGroupState.COMPLETING_REBALANCE, ClassicGroupState.STABLE):
         return
     late = sorted(group.unsynced_ids)
     for member_id in late:
-        remove_member(turn, group, member_id)
-    prepare(turn, group, f"{len(late)} members did not sync in time")
+        remove_member(ctx, group, member_id)
+    prepare(ctx, group, f"{len(late)} members did not send SyncGroup within the rebalance timeout")
 
 
-# --- members and their tickets ----------------------------------------------------------------------------------------
+# --- parked requests --------------------------------------------------------------------------------------------------
 
 
-def answer_join(turn: Turn, group: ClassicGroup, member: ClassicMember, result: JoinResult) -> None:
+def answer_join(ctx: Turn, group: ClassicGroup, member: ClassicMember, result: JoinResult) -> None:
     if member.join_ticket is not None:
-        turn.out.reply(member.join_ticket, result)
+        ctx.out.reply(member.join_ticket, result)
         group.park_join(member, None)
 
 
-def answer_sync(turn: Turn, member: ClassicMember, result: SyncResult) -> None:
-    """A member could not heartbeat while it waited: its session begins anew."""
+def answer_sync(ctx: Turn, member: ClassicMember, result: SyncResult) -> None:
+    """Reply to a parked SyncGroup and restart the session, because the member could not heartbeat while it waited."""
     if member.sync_ticket is not None:
-        turn.out.reply(member.sync_ticket, result)
+        ctx.out.reply(member.sync_ticket, result)
         member.sync_ticket = None
-        turn.out.timers.append(member.session_timer)
+        ctx.out.timers.append(member.session_timer)
 
 
-def remove_member(turn: Turn, group: ClassicGroup, member_id: str) -> None:
-    """Take a member out. Whatever it waits for is answered UNKNOWN_MEMBER_ID, so that it comes back as a new one.
+def remove_member(ctx: Turn, group: ClassicGroup, member_id: str) -> None:
+    """Remove a member, and fail its parked requests with UNKNOWN_MEMBER_ID so that it rejoins as a new member.
 
-    Kafka leaves the SyncGroup of a member that is removed without any answer.
+    Kafka never responds to the SyncGroup of a removed member.
     """
     member = group.members.get(member_id)
     if member is not None:
-        answer_join(turn, group, member, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID))
-        answer_sync(turn, member, SyncResult(ErrorCode.UNKNOWN_MEMBER_ID))
-        turn.out.cancel(member.session_timer.key)
+        answer_join(ctx, group, member, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID))
+        answer_sync(ctx, member, SyncResult(ErrorCode.UNKNOWN_MEMBER_ID))
+        ctx.out.cancel(member.session_timer.key)
     group.remove(member_id)

@@ -1,8 +1,8 @@
-"""The states of a classic group and its legal moves (Kafka: ClassicGroupState). docs/groups.md draws this table.
+"""The states of a classic group and their valid transitions. Kafka counterpart: ClassicGroupState.
 
-What each request gets, by state, stands beside the state. Everywhere: a wrong member id, instance id or generation is found
-before the state is looked at (UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, in that order), and OffsetFetch,
-DescribeGroups and ListGroups are always answered.
+The comment on each state says how it handles requests. In every state, the member ID, instance ID and generation are
+checked first (UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, in that order). OffsetFetch, DescribeGroups
+and ListGroups work in every state.
 """
 
 from __future__ import annotations
@@ -11,50 +11,50 @@ from enum import Enum
 
 
 class ClassicGroupState(Enum):
-    """The value is the name that DescribeGroups and ListGroups show."""
+    """The state of a classic group. The value is the name that DescribeGroups and ListGroups report."""
 
-    # No members; lives on for its offsets and until they expire. Also a group that only ever committed offsets.
-    # JoinGroup of a new member: begins a rebalance after group.initial.rebalance.delay.ms. SyncGroup, Heartbeat, LeaveGroup:
-    # UNKNOWN_MEMBER_ID. OffsetCommit: taken without a generation, else UNKNOWN_MEMBER_ID. DeleteGroups: deleted.
+    # The group has no members, and exists until its offsets expire. A new member starts a rebalance, which waits for
+    # group.initial.rebalance.delay.ms. SyncGroup, Heartbeat and LeaveGroup get UNKNOWN_MEMBER_ID, and so does an
+    # OffsetCommit with a generation. DeleteGroups succeeds.
     EMPTY = "Empty"
 
-    # Members are asked to join again. JoinGroup: parked until all have joined or the rebalance timeout is over. Heartbeat,
-    # SyncGroup: REBALANCE_IN_PROGRESS. LeaveGroup: removed, may end the wait. OffsetCommit of the last generation: taken.
+    # The members must rejoin. JoinGroup is parked until all have joined or the rebalance timeout elapses. Heartbeat and
+    # SyncGroup get REBALANCE_IN_PROGRESS. LeaveGroup may end the wait. OffsetCommit succeeds with the last generation.
     PREPARING_REBALANCE = "PreparingRebalance"
 
-    # All have joined; the leader works out who gets what. SyncGroup: parked until the leader's comes. Heartbeat: fine.
-    # JoinGroup with the same metadata: the same answer again; with other metadata or of a new member: a new rebalance.
-    # OffsetCommit: REBALANCE_IN_PROGRESS. LeaveGroup: a new rebalance. A member that does not sync in time is removed.
+    # The leader computes the assignment, and SyncGroup is parked until it arrives. Heartbeat succeeds, and OffsetCommit
+    # gets REBALANCE_IN_PROGRESS. A JoinGroup with unchanged metadata gets the same response again. Any other JoinGroup,
+    # and LeaveGroup, start a rebalance. A member that does not sync in time is removed.
     COMPLETING_REBALANCE = "CompletingRebalance"
 
-    # Everybody works. SyncGroup: the assignment. Heartbeat, OffsetCommit: fine. JoinGroup of the leader, of a new member or
-    # with other metadata: a rebalance; of a follower with the same metadata: the generation as it is; of a static member
-    # that restarted with the protocol unchanged: the same, without a rebalance (KIP-345, KIP-814). LeaveGroup: a rebalance.
+    # SyncGroup returns the assignment. Heartbeat and OffsetCommit succeed. LeaveGroup and JoinGroup start a rebalance,
+    # with two exceptions that get the current generation: a follower with unchanged metadata, and a restarted static
+    # member that leaves the selected protocol unchanged (KIP-345, KIP-814).
     STABLE = "Stable"
 
-    # Deleted, or its partition has moved. Nothing finds it any more; DescribeGroups shows this state for an unknown group.
+    # The group was deleted, or its partition has moved. DescribeGroups reports this state for an unknown group.
     DEAD = "Dead"
 
 
 MOVES: dict[ClassicGroupState, frozenset[ClassicGroupState]] = {
-    # a first member joins; deleted or expired
+    # The first member joins, or the group is deleted or expires.
     ClassicGroupState.EMPTY: frozenset({ClassicGroupState.PREPARING_REBALANCE, ClassicGroupState.DEAD}),
-    # all (or those in time) have joined; nobody is left
+    # The join phase ends, with or without members.
     ClassicGroupState.PREPARING_REBALANCE: frozenset(
         {ClassicGroupState.COMPLETING_REBALANCE, ClassicGroupState.EMPTY, ClassicGroupState.DEAD}
     ),
-    # the leader's assignment is stored; somebody joins, leaves, dies or does not sync
+    # The leader's assignment is stored, or a member joins, leaves or times out.
     ClassicGroupState.COMPLETING_REBALANCE: frozenset(
         {ClassicGroupState.STABLE, ClassicGroupState.PREPARING_REBALANCE, ClassicGroupState.DEAD}
     ),
-    # somebody joins, leaves or dies
+    # A member joins, leaves or times out.
     ClassicGroupState.STABLE: frozenset({ClassicGroupState.PREPARING_REBALANCE, ClassicGroupState.DEAD}),
     ClassicGroupState.DEAD: frozenset(),
 }
 
 
 def diagram() -> str:
-    """The table as a Mermaid state diagram, for docs/groups.md."""
+    """Return the transitions as the Mermaid state diagram in docs/groups.md."""
     lines = ["stateDiagram-v2", f"    [*] --> {ClassicGroupState.EMPTY.value}"]
     for state in ClassicGroupState:
         lines.extend(

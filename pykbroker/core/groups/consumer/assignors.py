@@ -1,10 +1,9 @@
-"""Who gets which partitions: the assignors `uniform` and `range` (KIP-848).
+"""The server-side assignors of consumer groups (KIP-848). Kafka counterparts: UniformAssignor, RangeAssignor.
 
-    uniform    everybody has the same number, as far as subscriptions allow it, and as few partitions as possible move
-    range      of each topic everybody has a piece in one part, in the order of the members; with topics of equal size the
-               same partitions of each, as a join of them needs
+- `uniform` balances the partition counts as far as the subscriptions allow, and moves as few partitions as possible.
+- `range` gives each member a contiguous range of each topic. Topics of equal size are split alike, which joins require.
 
-As Kafka's, they do not look at racks.
+Like Kafka's, neither is rack-aware.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from pykbroker.core.groups.subscribers import Assignment
 
 
 class Reader(NamedTuple):
-    """One member. topics: ids of those that exist. target: what it was to have until now."""
+    """A member's input to an assignor: the IDs of its existing subscribed topics, and its previous target."""
 
     topics: frozenset[bytes]
     target: Assignment
@@ -25,15 +24,15 @@ class Reader(NamedTuple):
 
 
 Members = Mapping[str, Reader]
-"""By member id."""
+"""Keyed by member ID."""
 Sizes = Mapping[bytes, int]
-"""Partitions of each topic."""
+"""The partition count of each topic."""
 Readers = Mapping[bytes, Sequence[str]]
-"""Members that read each topic."""
+"""The members that subscribe to each topic."""
 
 
 def assign_range(members: Members, sizes: Sizes) -> dict[str, Assignment]:
-    """Static members come first: their place does not change when they come back under another member id."""
+    """Assign ranges. Static members are ordered by instance ID, so they keep their range when their member ID changes."""
     order = sorted(
         members, key=lambda each: (members[each].instance_id is None, members[each].instance_id or each)
     )
@@ -42,11 +41,11 @@ def assign_range(members: Members, sizes: Sizes) -> dict[str, Assignment]:
         for topic_id in members[member_id].topics:
             readers.setdefault(topic_id, []).append(member_id)
     assigned: dict[str, dict[bytes, frozenset[int]]] = {member_id: {} for member_id in members}
-    for topic_id, reading in readers.items():
-        least, extra = divmod(sizes[topic_id], len(reading))
+    for topic_id, member_ids in readers.items():
+        base, extra = divmod(sizes[topic_id], len(member_ids))
         start = 0
-        for place, member_id in enumerate(reading):
-            end = start + least + (place < extra)
+        for position, member_id in enumerate(member_ids):
+            end = start + base + (position < extra)
             if end > start:
                 assigned[member_id][topic_id] = frozenset(range(start, end))
             start = end
@@ -55,19 +54,19 @@ def assign_range(members: Members, sizes: Sizes) -> dict[str, Assignment]:
 
 def assign_uniform(members: Members, sizes: Sizes) -> dict[str, Assignment]:
     subscriptions = {member.topics for member in members.values()}
-    shares = Shares(members, sizes)
+    builder = Shares(members, sizes)
     if len(subscriptions) == 1:
-        shares.share_out()
+        builder.share_out()
     else:
-        readers = shares.readers()
-        shares.keep_all()
-        shares.fill_the_poorest(readers)
-        shares.balance(readers)
-    return shares.assignment()
+        readers = builder.readers()
+        builder.keep_all()
+        builder.fill_the_poorest(readers)
+        builder.balance(readers)
+    return builder.assignment()
 
 
 class Shares:
-    """An assignment in the making. owned: member -> its partitions. free: those that nobody has."""
+    """A uniform assignment in progress. `loads` counts each member's partitions, and `free` lists the unassigned ones."""
 
     def __init__(self, members: Members, sizes: Sizes) -> None:
         self.members = members
@@ -77,42 +76,42 @@ class Shares:
         self.free: list[tuple[bytes, int]] = []
 
     def keep(self, quotas: Mapping[str, int]) -> None:
-        """Everybody keeps of the old target what exists and is still read, up to that number."""
+        """Let each member keep, up to its quota, the partitions of its previous target that are still valid."""
         taken: dict[bytes, set[int]] = {topic_id: set() for topic_id in self.topics()}
         for member_id, member in self.members.items():
-            left = quotas[member_id]
+            remaining = quotas[member_id]
             for topic_id, partitions in member.target.items():
-                if topic_id not in member.topics or not left:
+                if topic_id not in member.topics or not remaining:
                     continue
                 others, size = taken[topic_id], self.sizes[topic_id]
                 kept = [each for each in partitions if each < size and each not in others]
-                if len(kept) > left:
-                    kept = sorted(kept)[:left]
+                if len(kept) > remaining:
+                    kept = sorted(kept)[:remaining]
                 if kept:
-                    left -= len(kept)
+                    remaining -= len(kept)
                     others.update(kept)
                     self.owned[member_id][topic_id] = set(kept)
-            self.loads[member_id] = quotas[member_id] - left
+            self.loads[member_id] = quotas[member_id] - remaining
         for topic_id, others in taken.items():
             if len(others) < self.sizes[topic_id]:
                 self.free += [(topic_id, each) for each in range(self.sizes[topic_id]) if each not in others]
 
     def topics(self) -> list[bytes]:
-        """All that are read, always in the same order."""
+        """Return all subscribed topics in a deterministic order."""
         return sorted(frozenset().union(*(member.topics for member in self.members.values())))
 
-    # --- all read the same topics
+    # --- homogeneous subscriptions
 
     def share_out(self) -> None:
-        """Where it does not come out even, one more is for those that have the most."""
+        """Give every member the same number of partitions. The remainder goes to the members that had the most."""
         topics = self.topics()
-        least, extra = divmod(sum(self.sizes[topic_id] for topic_id in topics), len(self.members))
-        had = {
+        base, extra = divmod(sum(self.sizes[topic_id] for topic_id in topics), len(self.members))
+        previous_counts = {
             member_id: sum(len(member.target.get(topic_id, ())) for topic_id in topics)
             for member_id, member in self.members.items()
         }
-        quotas = dict.fromkeys(self.members, least)
-        for member_id in sorted(had, key=lambda each: -had[each])[:extra]:
+        quotas = dict.fromkeys(self.members, base)
+        for member_id in sorted(previous_counts, key=lambda each: -previous_counts[each])[:extra]:
             quotas[member_id] += 1
         self.keep(quotas)
         free = iter(self.free)
@@ -120,86 +119,92 @@ class Shares:
             for _ in range(quota - self.loads[member_id]):
                 self.give(member_id, *next(free))
 
-    # --- some read other topics than others
+    # --- heterogeneous subscriptions
 
     def keep_all(self) -> None:
         self.keep(dict.fromkeys(self.members, sum(self.sizes.values())))
 
     def readers(self) -> Readers:
-        found: dict[bytes, list[str]] = {topic_id: [] for topic_id in self.topics()}
+        by_topic: dict[bytes, list[str]] = {topic_id: [] for topic_id in self.topics()}
         for member_id, member in self.members.items():
             for topic_id in member.topics:
-                found[topic_id].append(member_id)
-        return found
+                by_topic[topic_id].append(member_id)
+        return by_topic
 
     def fill_the_poorest(self, readers: Readers) -> None:
-        """Topics with few readers first: their partitions have the least choice."""
+        """Give each free partition to its least loaded subscriber, starting with the topics that have the fewest."""
         free: dict[bytes, list[int]] = {}
         for topic_id, partition in self.free:
             free.setdefault(topic_id, []).append(partition)
         for topic_id in sorted(free, key=lambda each: (len(readers[each]), each)):
-            poorest = [
-                (self.loads[member_id], place, member_id) for place, member_id in enumerate(readers[topic_id])
+            min_heap = [
+                (self.loads[member_id], position, member_id)
+                for position, member_id in enumerate(readers[topic_id])
             ]
-            heapify(poorest)
+            heapify(min_heap)
             for partition in free[topic_id]:
-                load, place, member_id = poorest[0]
+                load, position, member_id = min_heap[0]
                 self.give(member_id, topic_id, partition)
-                heapreplace(poorest, (load + 1, place, member_id))
+                heapreplace(min_heap, (load + 1, position, member_id))
 
     def balance(self, readers: Readers) -> None:
-        """Of each topic the richest reader gives to the poorest, while they are more than one apart; and again, as long as a
-        topic has moved, because that may have made room for another one. Each move brings two loads closer together, and so
-        it ends; the bound is for the time that it takes."""
+        """Balance each topic in turn, and repeat while partitions move, because one move may enable others.
+
+        Every move brings two loads closer together, so the loop terminates. The limit on rounds only bounds its time.
+        """
         moved = True
         rounds = 0
         while moved and rounds < len(self.members) + len(readers):
             moved = False
             rounds += 1
-            for topic_id, reading in readers.items():
+            for topic_id, member_ids in readers.items():
                 if max(self.loads.values()) - min(self.loads.values()) <= 1:
                     return
-                if len(reading) > 1 and self.level(topic_id, reading):
+                if len(member_ids) > 1 and self.level(topic_id, member_ids):
                     moved = True
 
-    def level(self, topic_id: bytes, reading: Iterable[str]) -> bool:
-        """Whether a partition of the topic moved. Each change of a load puts the member into both heaps once more, and what
-        they say of it otherwise is passed over."""
+    def level(self, topic_id: bytes, member_ids: Iterable[str]) -> bool:
+        """Move partitions from the most to the least loaded subscriber until their loads differ by at most one.
+
+        Return whether any moved. A changed load is pushed onto both heaps again, and stale entries are skipped.
+        """
         loads, owned = self.loads, self.owned
-        places = {member_id: place for place, member_id in enumerate(reading)}
-        poorest = [(loads[member_id], place, member_id) for member_id, place in places.items()]
-        richest = [
-            (-load, place, member_id) for load, place, member_id in poorest if topic_id in owned[member_id]
+        positions = {member_id: position for position, member_id in enumerate(member_ids)}
+        min_heap = [(loads[member_id], position, member_id) for member_id, position in positions.items()]
+        max_heap = [
+            (-load, position, member_id)
+            for load, position, member_id in min_heap
+            if topic_id in owned[member_id]
         ]
-        heapify(poorest)
-        heapify(richest)
+        heapify(min_heap)
+        heapify(max_heap)
         moved = False
-        while richest:
-            wealth, _, rich = richest[0]
-            theirs = owned[rich].get(topic_id)
-            if -wealth != loads[rich] or not theirs:
-                heappop(richest)
+        while max_heap:
+            negated_load, _, donor = max_heap[0]
+            donor_partitions = owned[donor].get(topic_id)
+            if -negated_load != loads[donor] or not donor_partitions:
+                heappop(max_heap)
                 continue
-            load, _, poor = poorest[0]
-            if load != loads[poor]:
-                heappop(poorest)
+            load, _, receiver = min_heap[0]
+            if load != loads[receiver]:
+                heappop(min_heap)
                 continue
-            gap = loads[rich] - load
+            gap = loads[donor] - load
             if gap <= 1:
                 break
-            for partition in sorted(theirs)[-(gap // 2) :]:
-                theirs.remove(partition)
-                loads[rich] -= 1
-                self.give(poor, topic_id, partition)
-            if not theirs:
-                del owned[rich][topic_id]
+            for partition in sorted(donor_partitions)[-(gap // 2) :]:
+                donor_partitions.remove(partition)
+                loads[donor] -= 1
+                self.give(receiver, topic_id, partition)
+            if not donor_partitions:
+                del owned[donor][topic_id]
             moved = True
-            for member_id in (rich, poor):
-                heappush(poorest, (loads[member_id], places[member_id], member_id))
-                heappush(richest, (-loads[member_id], places[member_id], member_id))
+            for member_id in (donor, receiver):
+                heappush(min_heap, (loads[member_id], positions[member_id], member_id))
+                heappush(max_heap, (-loads[member_id], positions[member_id], member_id))
         return moved
 
-    # --- both
+    # --- helpers
 
     def give(self, member_id: str, topic_id: bytes, partition: int) -> None:
         self.owned[member_id].setdefault(topic_id, set()).add(partition)

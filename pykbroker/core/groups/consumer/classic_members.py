@@ -1,8 +1,8 @@
-"""Members of a consumer group that speak the classic protocol, on their way from it or back (KIP-848).
+"""Classic protocol members of a consumer group, which exist during an online migration (KIP-848).
 
-To them it looks like a group with another leader, who is always quick: a JoinGroup is answered at once, with the member
-epoch as the generation, and SyncGroup gives what the coordinator has assigned. A heartbeat tells them to join again when
-they have something to give back or to get. What they own and read stands in the subscription with which they join.
+Each of them acts as a follower. JoinGroup returns immediately with the member epoch as the generation, and SyncGroup
+returns the coordinator's assignment. Heartbeat returns REBALANCE_IN_PROGRESS when the member has partitions to revoke
+or to receive. The subscription in its JoinGroup lists its topics and its owned partitions.
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ from wire.errors import ErrorCode
 
 
 def join(draft: Draft, command: Join) -> JoinResult:
-    """Raises: ApiError, Later."""
     group, instance_id = draft.group, command.instance_id
     member_id = command.member_id or new_member_id(command)
     owner = group.static_ids.get(instance_id or "")
@@ -47,12 +46,12 @@ def join(draft: Draft, command: Join) -> JoinResult:
     if command.requires_known_id and not command.member_id and instance_id is None:
         return JoinResult(ErrorCode.MEMBER_ID_REQUIRED, member_id)
     subscription = read_subscription(protocols[0].metadata, draft.image)
-    was_new = False  # the last member of the new protocol may be replaced by this one
+    replaces_consumer_member = False  # This member may replace the last consumer protocol member.
     if instance_id is not None and owner != member_id:
         if command.member_id:
-            draft.identified(member_id, instance_id)  # which raises
+            draft.identified(member_id, instance_id)  # This raises the appropriate error.
         if owner is not None:
-            was_new = group.members[owner].metadata.classic is None
+            replaces_consumer_member = group.members[owner].metadata.classic is None
             draft.replace(owner, member_id)
     member = draft.group.members.get(member_id)
     old = Subscriber() if member is None else member.metadata
@@ -68,14 +67,14 @@ def join(draft: Draft, command: Join) -> JoinResult:
     if new != old:
         draft.write(MEMBER, new, member_id)
         forget_patterns(draft, (old.pattern,))
-    reads_others = new.topics != old.topics or new.pattern != old.pattern
-    renew_epoch(draft, reads_others)
+    has_new_subscription = new.topics != old.topics or new.pattern != old.pattern
+    renew_epoch(draft, has_new_subscription)
     renew_target(draft)
-    current = reconcile(draft, member_id, subscription.owned, reads_others)
+    current = reconcile(draft, member_id, subscription.owned, has_new_subscription)
     draft.has_done(JOIN, member_id)
     draft.note(called=draft.volatile.called - {member_id})
     draft.begin_session(member_id, command.session_timeout_ms)
-    if not (was_new and become_classic_if_all_are(draft, rebalances=False)):
+    if not (replaces_consumer_member and become_classic_if_all_are(draft, rebalances=False)):
         draft.expect(SYNC, member_id, command.rebalance_timeout_ms)
     return JoinResult(
         member_id=member_id,
@@ -86,7 +85,6 @@ def join(draft: Draft, command: Join) -> JoinResult:
 
 
 def sync(draft: Draft, command: Sync) -> SyncResult:
-    """Raises: ApiError."""
     group = draft.group
     member, classic = classic_member(draft, command)
     name = classic.protocols[0].name
@@ -95,7 +93,7 @@ def sync(draft: Draft, command: Sync) -> SyncResult:
     current = member.current
     if (
         current.epoch < group.target_epoch.epoch
-        and current.state is not MemberState.UNREVOKED  # then it has to join again in any case
+        and current.state is not MemberState.UNREVOKED  # It must revoke first, and then rejoins anyway.
     ):
         call(draft, command.member_id, member)
         return SyncResult(ErrorCode.REBALANCE_IN_PROGRESS)
@@ -106,7 +104,6 @@ def sync(draft: Draft, command: Sync) -> SyncResult:
 
 
 def heartbeat(draft: Draft, command: Heartbeat) -> ErrorCode:
-    """Raises: ApiError."""
     group = draft.group
     member, classic = classic_member(draft, command)
     draft.begin_session(command.member_id, classic.session_timeout_ms)
@@ -117,7 +114,7 @@ def heartbeat(draft: Draft, command: Heartbeat) -> ErrorCode:
 
 
 def classic_member(draft: Draft, command: Sync | Heartbeat) -> tuple[Consumer, ClassicJoin]:
-    """Raises: ApiError UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION."""
+    """Return the sender after checking its IDs, its protocol and its generation."""
     member = draft.identified(command.member_id, command.instance_id)
     classic = member.metadata.classic
     if classic is None:
@@ -128,7 +125,7 @@ def classic_member(draft: Draft, command: Sync | Heartbeat) -> tuple[Consumer, C
 
 
 def has_to_join(group: ConsumerGroup, member_id: str, member: Consumer) -> bool:
-    """There is a new epoch, something to give back, or something to get that is free now."""
+    """Return whether the member is in an old epoch, has partitions to revoke, or can now receive the missing ones."""
     current = member.current
     if current.epoch < group.epoch.epoch or current.state is MemberState.UNREVOKED:
         return True
@@ -136,16 +133,16 @@ def has_to_join(group: ConsumerGroup, member_id: str, member: Consumer) -> bool:
 
 
 def waits(group: ConsumerGroup, member_id: str, assigned: Held) -> bool:
-    """Whether others have something still that the member is to have."""
-    for topic_id, wanted in group.target(member_id).items():
-        mine = assigned.get(topic_id, ())
-        if any(group.owner(topic_id, partition) for partition in wanted if partition not in mine):
+    """Return whether another member still owns a partition of this member's target."""
+    for topic_id, desired in group.target(member_id).items():
+        owned = assigned.get(topic_id, ())
+        if any(group.owner(topic_id, partition) for partition in desired if partition not in owned):
             return True
     return False
 
 
 def call(draft: Draft, member_id: str, member: Consumer) -> None:
-    """It is told to join again; from the first time on it has its rebalance timeout for it."""
+    """Start the member's rebalance timeout at the first response that asks it to rejoin."""
     called = draft.volatile.called
     if member_id not in called:
         draft.note(called=called | {member_id})
@@ -153,10 +150,12 @@ def call(draft: Draft, member_id: str, member: Consumer) -> None:
 
 
 def leave(draft: Draft, command: Leave) -> LeaveResult:
-    """Each member for itself, and one new epoch for all that left. An administrator may name members of either protocol, and
-    by the instance id only."""
+    """Remove each listed member, then bump the epoch once for all of them.
+
+    An admin client may list members of either protocol, and may specify only the instance ID.
+    """
     leaving: dict[str, None] = {}
-    left = []
+    results = []
     for member_id, instance_id, _ in command.members:
         known_id = member_id or draft.group.static_ids.get(instance_id or "", "")
         error = ErrorCode.NONE
@@ -165,7 +164,7 @@ def leave(draft: Draft, command: Leave) -> LeaveResult:
             leaving[known_id] = None
         except ApiError as failure:
             error = failure.code
-        left.append(LeftMember(member_id, instance_id, error))
+        results.append(LeftMember(member_id, instance_id, error))
     if leaving:
         fence(draft, list(leaving))
-    return LeaveResult(ErrorCode.NONE, tuple(left))
+    return LeaveResult(ErrorCode.NONE, tuple(results))

@@ -1,4 +1,4 @@
-"""What a group coordinator is asked about consumer groups (KIP-848), and what it answers: see core/groups/commands.py."""
+"""Commands and results of consumer groups (KIP-848). See core/groups/commands.py."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from pykbroker.core.groups.group_types import CONSUMER
 
 
 class ConsumerHeartbeat(NamedTuple):
-    """ConsumerGroupHeartbeat (KIP-848). epoch: 0 to join, -1 to leave, -2 for a static member that will be back.
+    """A ConsumerGroupHeartbeat request. None, or a timeout of -1, means that a field is unchanged.
 
-    None, and a timeout of -1, is for what has not changed. topics: names. pattern: a regular expression for more of them, ""
-    for none. owned: topic id -> partitions. fresh_id: for who has none, if this version has the broker choose it. sees:
-    whether the client may know of a topic; None: of all.
+    Attributes:
+        epoch: The member epoch, or 0 to join, -1 to leave, and -2 for a static member that will return.
+        pattern: A regular expression for additional topics. "" removes it.
+        fresh_id: The ID for a member without one, in versions where the broker generates it.
+        can_describe: Whether the client is authorized to see a topic. None allows all topics.
     """
 
     group_id: str
@@ -37,7 +39,7 @@ class ConsumerHeartbeat(NamedTuple):
 
 
 class DescribeConsumerGroup(NamedTuple):
-    """ConsumerGroupDescribe. The result is None for an unknown group, and for one of another type."""
+    """A ConsumerGroupDescribe request for one group. The result is None unless it is a consumer group."""
 
     group_id: str
 
@@ -45,7 +47,7 @@ class DescribeConsumerGroup(NamedTuple):
 
 
 class DescribedConsumer(NamedTuple):
-    """assigned: topic id -> partitions, also those that it is to give back. target: those that it is to have."""
+    """A member in a ConsumerGroupDescribe response. `assigned` includes the partitions that are pending revocation."""
 
     member_id: str
     instance_id: str | None
@@ -69,8 +71,7 @@ class ConsumerGroupDescription(NamedTuple):
 
 
 class MatchTopics(NamedTuple):
-    """An effect: find the topics that regular expressions stand for, among those that the client may know of. What was found
-    comes back as TopicsMatched."""
+    """An effect that matches regular expressions against the topics that the client may see."""
 
     group_id: str
     patterns: tuple[str, ...]
@@ -79,7 +80,7 @@ class MatchTopics(NamedTuple):
 
 
 class TopicsMatched(NamedTuple):
-    """matches: by pattern. image: the cluster whose topics these are."""
+    """The result of `MatchTopics`: the topics of each expression, and the image in which they were matched."""
 
     group_id: str
     matches: Mapping[str, frozenset[str]]

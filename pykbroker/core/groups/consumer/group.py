@@ -1,4 +1,4 @@
-"""A consumer group (KIP-848) as it stands: what its members have, and what they read."""
+"""The state of a consumer group (KIP-848). Kafka counterpart: ConsumerGroup."""
 
 from __future__ import annotations
 
@@ -19,15 +19,19 @@ from pykbroker.core.groups.subscribers import Assignment, SubscribedGroup, Subsc
 from pykbroker.core.groups.turn import Turn
 from wire.errors import ErrorCode
 
-PART = 32  # partitions whose owners are copied together when one of them changes
+PART = 32  # The owner index is copied on write in chunks of this many partitions.
 
 Consumer = GroupReader[Subscriber, CurrentAssignment]
 
 
 class Volatile(NamedTuple):
-    """What ends with the process. image: the cluster that the group's epoch takes account of. matched: the cluster in which
-    its regular expressions were matched. is_matching: an answer about them is to come. called: classic members that were
-    told to join again, and have not.
+    """The state of a consumer group that is not stored.
+
+    Attributes:
+        image: The metadata image that the group epoch reflects.
+        matched_image: The image against which the regular expressions were last matched.
+        is_matching: A `MatchTopics` effect is in flight.
+        rejoining_ids: The classic members that must rejoin and whose rebalance timeout is running.
     """
 
     image: ClusterImage | None = None
@@ -37,7 +41,7 @@ class Volatile(NamedTuple):
 
 
 class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
-    """patterns, assignors, offers (protocols of classic members): how many members have each."""
+    """A consumer group. `patterns`, `assignors` and `protocol_counts` count the members that use each value."""
 
     group_type = CONSUMER
     no_target = NOTHING
@@ -47,7 +51,7 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         super().__init__(group_id, volatile)
         self.matched: dict[str, MatchedTopics] = {}
         self.has_partition_metadata = False
-        self._owners: dict[tuple[bytes, int], dict[int, str]] = {}  # by topic id and part of the partitions
+        self._owners: dict[tuple[bytes, int], dict[int, str]] = {}  # Keyed by topic ID and chunk.
         self.patterns: dict[str, int] = {}
         self.assignors: dict[str, int] = {}
         self.offers: dict[str, int] = {}
@@ -78,40 +82,40 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
                 count(self.offers, protocol.name, step)
 
     def member_changed(self, member_id: str, old: Consumer | None, new: Consumer | None) -> None:
-        """Whoever comes last has a partition, should the records of two members say that they have it."""
+        """Update the owner index. If the records of two members claim a partition, the later one owns it."""
         super().member_changed(member_id, old, new)
         before, after = (self.no_current if each is None else each.current for each in (old, new))
         if before.assigned is after.assigned and before.revoking is after.revoking:
             return
         owners = self._owners
-        has = set(places(after))
-        fresh: set[tuple[bytes, int]] = set()  # parts that were copied just now
+        owned_now = set(places(after))
+        copied: set[tuple[bytes, int]] = set()  # The chunks that this call has copied.
 
-        def part_of(topic_id: bytes, partition: int) -> dict[int, str]:
-            part = topic_id, partition // PART
-            if part not in fresh:
-                fresh.add(part)
-                owners[part] = dict(owners.get(part, NOTHING))
-            return owners[part]
+        def writable_chunk(topic_id: bytes, partition: int) -> dict[int, str]:
+            chunk = topic_id, partition // PART
+            if chunk not in copied:
+                copied.add(chunk)
+                owners[chunk] = dict(owners.get(chunk, NOTHING))
+            return owners[chunk]
 
-        for place in places(before):
-            if place not in has and self.owner(*place) == member_id:
-                del part_of(*place)[place[1]]
-        for place in has:
-            if self.owner(*place) != member_id:
-                part_of(*place)[place[1]] = member_id
-        for part in fresh:
-            if not owners[part]:
-                del owners[part]
+        for key in places(before):
+            if key not in owned_now and self.owner(*key) == member_id:
+                del writable_chunk(*key)[key[1]]
+        for key in owned_now:
+            if self.owner(*key) != member_id:
+                writable_chunk(*key)[key[1]] = member_id
+        for chunk in copied:
+            if not owners[chunk]:
+                del owners[chunk]
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     def owner(self, topic_id: bytes, partition: int) -> str | None:
-        """Who has a partition, also one that it is to give back."""
+        """Return the member that has the partition assigned or pending revocation."""
         return self._owners.get((topic_id, partition // PART), NOTHING).get(partition)
 
     def takes(self, command: type) -> bool:
-        """Members of the classic protocol may be in it."""
+        """Handle classic protocol requests too, as long as the group has members."""
         return super().takes(command) or (bool(self.members) and command in (Join, Sync, Heartbeat, Leave))
 
     def has_all(self, current: CurrentAssignment, owned: Assignment | None) -> bool:
@@ -139,7 +143,7 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         return frozenset() if matched is None else matched.topics
 
     def preferred_assignor(self, default: str) -> str:
-        """The one that most members want, the first of these."""
+        """Return the assignor that most members request. The earliest one wins a tie."""
         return max(self.assignors, key=self.assignors.__getitem__, default=default)
 
     def is_subscribed_to(self, topic: str) -> bool:
@@ -150,7 +154,6 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
     # --- offsets -----------------------------------------------------------------------------------------------------
 
     def commit_error(self, _turn: Turn, command: CommitOffsets, image: ClusterImage) -> ErrorCode:
-        """Kafka: ConsumerGroup.validateOffsetCommit."""
         epoch = command.generation
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
@@ -169,7 +172,6 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
         return ErrorCode.STALE_MEMBER_EPOCH
 
     def fetch_error(self, command: CheckMember) -> ErrorCode:
-        """Kafka: ConsumerGroup.validateOffsetFetch."""
         member = self.members.get(command.member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -180,13 +182,13 @@ class ConsumerGroup(SubscribedGroup[Assignment, CurrentAssignment]):
 
 
 def has_had(current: CurrentAssignment, command: CommitOffsets, image: ClusterImage) -> bool:
-    """Whether a member that has not heard of its new epoch has had those partitions all the time since (KIP-1251)."""
-    for asked in command.offsets:
-        topic = image.topics.get(asked.topic)
+    """Return whether the member has owned all committed partitions since the stale epoch in its request (KIP-1251)."""
+    for offset in command.offsets:
+        topic = image.topics.get(offset.topic)
         if topic is None:
             return False
         for held in (current.assigned, current.revoking):
-            since = held.get(topic.topic_id, NOTHING).get(asked.partition)
+            since = held.get(topic.topic_id, NOTHING).get(offset.partition)
             if since is not None and since <= command.generation:
                 break
         else:
@@ -195,7 +197,7 @@ def has_had(current: CurrentAssignment, command: CommitOffsets, image: ClusterIm
 
 
 def places(current: CurrentAssignment) -> Iterator[tuple[bytes, int]]:
-    """All that a member has, also what it is to give back."""
+    """Yield the partitions that are assigned or pending revocation."""
     for held in (current.assigned, current.revoking):
         for topic_id, partitions in held.items():
             for partition in partitions:
@@ -206,7 +208,7 @@ Draft = GroupDraft[ConsumerGroup]
 
 
 def forget_patterns(draft: Draft, patterns: Iterable[str]) -> None:
-    """Those that nobody subscribes to any more."""
+    """Delete the resolved topics of those expressions that no member uses any more."""
     for pattern in patterns:
         if pattern in draft.group.matched and pattern not in draft.group.patterns:
             draft.write(PATTERN, None, pattern)

@@ -1,6 +1,6 @@
-"""ConsumerGroupHeartbeat (KIP-848): a member joins, lives, gets partitions and gives them back, and leaves.
+"""ConsumerGroupHeartbeat (KIP-848): joining, reconciliation and leaving.
 
-Kafka: GroupMetadataManager.consumerGroupHeartbeat, consumerGroupLeave.
+Kafka counterparts: GroupMetadataManager.consumerGroupHeartbeat and consumerGroupLeave.
 """
 
 from __future__ import annotations
@@ -21,49 +21,51 @@ from wire.errors import ErrorCode
 
 
 def check_request(command: ConsumerHeartbeat, assignors: tuple[str, ...]) -> None:
-    """Raises: ApiError INVALID_REQUEST, UNSUPPORTED_ASSIGNOR."""
+    """Raise INVALID_REQUEST or UNSUPPORTED_ASSIGNOR if the request is invalid regardless of the group's state."""
     problem = None
     for name, text in (
-        ("group id", command.group_id),
-        ("instance id", command.instance_id),
-        ("rack id", command.rack_id),
+        ("group ID", command.group_id),
+        ("instance ID", command.instance_id),
+        ("rack ID", command.rack_id),
     ):
         if text is not None and not text.strip():
             problem = f"the {name} is empty"
     if problem is not None:
         pass
     elif command.epoch < LEFT_FOR_A_WHILE:
-        problem = f"there is no member epoch {command.epoch}"
+        problem = f"invalid member epoch {command.epoch}"
     elif not (command.member_id or command.fresh_id):
-        problem = "the member id is empty"
+        problem = "the member ID is empty"
     elif command.epoch == LEFT_FOR_A_WHILE and command.instance_id is None:
-        problem = "only a static member can leave for a while, and this one has no instance id"
+        problem = "member epoch -2 is for static members and requires an instance ID"
     elif command.epoch == JOINS and command.rebalance_timeout_ms == -1:
-        problem = "who joins has to say its rebalance timeout"
+        problem = "a joining member must provide its rebalance timeout"
     elif command.epoch == JOINS and (command.owned is None or command.owned):
-        problem = "who joins has to say that it owns no partitions"
+        problem = "a joining member must provide an empty list of owned partitions"
     elif command.epoch == JOINS and command.topics is None and command.pattern is None:
-        problem = "who joins has to say what it subscribes to"
+        problem = "a joining member must subscribe to topic names or a regular expression"
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
     if command.assignor is not None and command.assignor not in assignors:
         raise ApiError(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"there is no assignor {command.assignor}; these are there: {', '.join(assignors)}",
+            f"assignor {command.assignor} is not supported; supported assignors: {', '.join(assignors)}",
         )
 
 
 def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
-    """Of a member that joins or stays. Raises: ApiError, Later."""
+    """Handle the heartbeat of a joining or existing member."""
     member_id = command.member_id or command.fresh_id
     if says_nothing_new(draft, command):
         draft.begin_session(member_id)
         current = draft.group.members[member_id].current
         return heard(draft, member_id, current, current, False)
-    joins, instance_id = command.epoch == JOINS, command.instance_id
+    is_joining, instance_id = command.epoch == JOINS, command.instance_id
     is_known = member_id in draft.group.members
-    if joins and is_known and instance_id is not None and instance_id not in draft.group.static_ids:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"member {member_id} is not the instance {instance_id}")
+    if is_joining and is_known and instance_id is not None and instance_id not in draft.group.static_ids:
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, f"member {member_id} already exists without instance ID {instance_id}"
+        )
     member = draft.admit(member_id, command.epoch, instance_id, command.owned)
     old, before = member or (Subscriber(), CurrentAssignment())
     new = updated(old, command)._replace(
@@ -90,15 +92,14 @@ def heartbeat(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
     renew_target(draft)
     current = reconcile(draft, member_id, command.owned, new.topics != old.topics or has_other_pattern)
     renew_matches(draft, command.sees)
-    is_whole = joins or (
+    is_full_request = is_joining or (
         command.rebalance_timeout_ms != -1 and command.topics is not None and command.owned is not None
     )
-    return heard(draft, member_id, current, before, is_whole)
+    return heard(draft, member_id, current, before, is_full_request)
 
 
 def says_nothing_new(draft: Draft, command: ConsumerHeartbeat) -> bool:
-    """Whether it only says that a member is still there, which has all that it is to have. Nearly all heartbeats are like
-    that, so they are answered without looking further."""
+    """Return whether the heartbeat only renews the session of a reconciled member. Nearly all take this fast path."""
     group = draft.group
     member = group.members.get(command.member_id)
     if member is None or command.epoch != member.current.epoch:
@@ -114,25 +115,27 @@ def says_nothing_new(draft: Draft, command: ConsumerHeartbeat) -> bool:
         and command.client_id == metadata.client_id
         and command.client_host == metadata.client_host
         and metadata.classic is None
-        and not group.patterns  # which may have to be matched anew
+        and not group.patterns  # They may be due for a refresh.
         and draft.volatile.image is draft.image
         and not draft.needs_target
         and group.is_reconciled(member)
     )
 
 
-def reconcile(draft: Draft, member_id: str, owned: Owned, reads_others: bool) -> CurrentAssignment:
-    """One step towards the target, if the member is not there."""
+def reconcile(draft: Draft, member_id: str, owned: Owned, has_new_subscription: bool) -> CurrentAssignment:
+    """Move the member one step towards its target, and return its assignment."""
     group = draft.group
     member = group.members[member_id]
-    if group.is_reconciled(member) and not reads_others:
+    if group.is_reconciled(member) and not has_new_subscription:
         return member.current
     draft.looks_at(sum(map(len, group.target(member_id).values())))
-    current = next_assignment(group, member_id, ReadTopics(draft, member.metadata), owned, reads_others)
+    current = next_assignment(
+        group, member_id, ReadTopics(draft, member.metadata), owned, has_new_subscription
+    )
     if current is member.current:
         return current
     draft.write(CURRENT, current, member_id)
-    if member.metadata.classic is None:  # others have a time to join and one to sync
+    if member.metadata.classic is None:  # Classic members have JoinGroup and SyncGroup timeouts instead.
         if current.state is MemberState.UNREVOKED:
             draft.expect(REVOCATION, member_id, member.metadata.rebalance_timeout_ms, current.epoch)
         else:
@@ -141,7 +144,6 @@ def reconcile(draft: Draft, member_id: str, owned: Owned, reads_others: bool) ->
 
 
 def leave(draft: Draft, command: ConsumerHeartbeat) -> PartitionsResult:
-    """Raises: ApiError."""
     member_id = command.member_id
     member = draft.identified(member_id, command.instance_id)
     if command.epoch == LEFT_FOR_A_WHILE:

@@ -1,10 +1,10 @@
-"""Consumer groups (KIP-848), whose partitions the coordinator shares out.
+"""Consumer groups (KIP-848), in which the coordinator computes the assignment.
 
-heartbeat.py  ConsumerGroupHeartbeat          group.py       a group as it stands
-target.py     target assignments              assignors.py   who gets what
-reconcile.py  how members get there           patterns.py    regular expressions
-migration.py  from classic groups and back    records.py     what is stored
-classic_members.py, subscriptions.py          members of the classic protocol
+heartbeat.py          ConsumerGroupHeartbeat       group.py          the state of a group
+target_assignment.py  target assignments           assignors.py      the uniform and range assignors
+reconcile.py          reconciliation               patterns.py       regular expression subscriptions
+migration.py          upgrade and downgrade        records.py        stored records
+classic_members.py    classic protocol members     subscriptions.py  their subscriptions and assignments
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ class ConsumerGroups(DecidedGroups):
             return classic_members.leave(draft, command)
         if isinstance(command, TopicsMatched):
             take_matches(draft, command)
-        elif (late := draft.late_member(command)) is not None:
-            fence(draft, [late])
+        elif (expired_id := draft.late_member(command)) is not None:
+            fence(draft, [expired_id])
         return None
 
     def refused(self, command: Any, error: ApiError) -> Any:
@@ -86,10 +86,10 @@ class ConsumerGroups(DecidedGroups):
     def makes_group(self, command: Any) -> bool:
         return isinstance(command, ConsumerHeartbeat) and command.epoch == JOINS
 
-    def take_over(self, turn: Turn, other: Group) -> ConsumerGroup:
+    def take_over(self, ctx: Turn, other: Group) -> ConsumerGroup:
         if isinstance(other, ClassicGroup) and not other.is_empty:
-            return take_over(self.draft(turn, ConsumerGroup(other.group_id, self.new)), other)
-        group = super().take_over(turn, other)
+            return take_over(self.draft(ctx, ConsumerGroup(other.group_id, self.new)), other)
+        group = super().take_over(ctx, other)
         assert isinstance(group, ConsumerGroup)
         return group
 

@@ -1,7 +1,7 @@
-"""Groups that change their protocol under running members (KIP-848, group.consumer.migration.policy).
+"""Online migration between classic and consumer groups (KIP-848, `group.consumer.migration.policy`).
 
-A classic group becomes a consumer group when a member of the new protocol joins: its members keep their partitions and the
-generation as their epoch. It becomes a classic group again when the last such member is gone.
+A classic group is upgraded when a consumer protocol member joins. Its members keep their partitions, and the generation
+becomes their epoch. The group is downgraded when the last consumer protocol member leaves.
 """
 
 from __future__ import annotations
@@ -32,13 +32,15 @@ from wire.errors import ErrorCode
 
 
 def take_over(draft: Draft, group: ClassicGroup) -> ConsumerGroup:
-    """A classic group with members becomes a consumer group. Raises: ApiError GROUP_ID_NOT_FOUND if it must not."""
+    """Convert a classic group with members to a consumer group, or raise GROUP_ID_NOT_FOUND if that is not allowed."""
     rules = draft.rules
     if not (rules.upgrades and group.uses_consumer_protocol and len(group.members) <= rules.max_size):
         raise ApiError(
-            ErrorCode.GROUP_ID_NOT_FOUND, f"group {group.group_id} is a classic group, and has to stay one"
+            ErrorCode.GROUP_ID_NOT_FOUND,
+            f"classic group {group.group_id} cannot be upgraded to a consumer group; check its protocol type,"
+            " group.consumer.migration.policy and group.consumer.max.size",
         )
-    # This raises before anything has changed.
+    # A malformed subscription raises here, before anything has changed.
     members = {member_id: metadata_of(group, member_id, draft.image) for member_id in group.members}
     send_members_back(draft.turn, group)
     draft.out.records.extend(group.tombstones())
@@ -60,13 +62,13 @@ def metadata_of(group: ClassicGroup, member_id: str, image: ClusterImage) -> Sub
     )
 
 
-def send_members_back(turn: Turn, group: ClassicGroup) -> None:
-    """Who waits for a rebalance of the classic group joins again, and is in the consumer group then."""
+def send_members_back(ctx: Turn, group: ClassicGroup) -> None:
+    """Fail the parked requests, so that the members rejoin the upgraded group."""
     for member in group.members.values():
-        answer_join(turn, group, member, JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
-        answer_sync(turn, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
-    turn.out.cancel(group.join_key)
-    turn.out.cancel(group.sync_key)
+        answer_join(ctx, group, member, JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+        answer_sync(ctx, member, SyncResult(ErrorCode.REBALANCE_IN_PROGRESS))
+    ctx.out.cancel(group.join_key)
+    ctx.out.cancel(group.sync_key)
 
 
 def write_members(draft: Draft, group: ClassicGroup, members: dict[str, Subscriber]) -> None:
@@ -78,48 +80,53 @@ def write_members(draft: Draft, group: ClassicGroup, members: dict[str, Subscrib
     draft.write(EPOCH, GroupEpoch(epoch, hash_of(draft.image, draft.group.subscribed_topics())))
     draft.write(TARGET_EPOCH, TargetEpoch(epoch))
     for member_id in members:
-        mine = assigned.get(member_id, {})
-        held = {topic_id: dict.fromkeys(sorted(partitions), epoch) for topic_id, partitions in mine.items()}
-        draft.write(TARGET, mine, member_id)
+        assignment = assigned.get(member_id, {})
+        held = {
+            topic_id: dict.fromkeys(sorted(partitions), epoch) for topic_id, partitions in assignment.items()
+        }
+        draft.write(TARGET, assignment, member_id)
         draft.write(CURRENT, CurrentAssignment(epoch, epoch, assigned=held), member_id)
 
 
 def last_assignment(group: ClassicGroup, image: ClusterImage) -> dict[str, Assignment]:
-    """What members may own: in the middle of a rebalance that of the generation before. Of two that were given the same
-    partition, which some assignors do, the first has it."""
+    """Return the last stored assignment, which during a rebalance is that of the previous generation.
+
+    Some assignors give a partition to two members. Only the first one keeps it.
+    """
     assigned: dict[str, Assignment] = {}
     taken: dict[bytes, frozenset[int]] = {}
     for member in group.stored.members if group.stored is not None else ():
         if member.member_id not in group.members:
             continue
-        mine: dict[bytes, frozenset[int]] = {}
+        assignment: dict[bytes, frozenset[int]] = {}
         for topic_id, partitions in read_assignment(member.assignment, image).items():
             others = taken.get(topic_id, frozenset())
             if free := partitions - others:
-                mine[topic_id] = free
+                assignment[topic_id] = free
                 taken[topic_id] = others | free
-        assigned[member.member_id] = mine
+        assigned[member.member_id] = assignment
     return assigned
 
 
-# --- and back ---------------------------------------------------------------------------------------------------------
+# --- downgrade --------------------------------------------------------------------------------------------------------
 
 
 def fence(draft: Draft, member_ids: list[str]) -> None:
-    """These are out. The others get their partitions with the next target assignment, or by a rebalance of their own if they
-    are a classic group again. Raises: Later."""
-    gone = [draft.group.members[member_id].metadata for member_id in member_ids]
+    """Remove the members, and then downgrade the group or bump its epoch so that their partitions are redistributed."""
+    removed = [draft.group.members[member_id].metadata for member_id in member_ids]
     for member_id in member_ids:
         draft.remove(member_id)
     draft.note(called=draft.volatile.called.difference(member_ids))
-    forget_patterns(draft, {metadata.pattern for metadata in gone})
-    had_new = any(metadata.classic is None for metadata in gone)
-    if not (had_new and draft.group.members and become_classic_if_all_are(draft, rebalances=True)):
+    forget_patterns(draft, {metadata.pattern for metadata in removed})
+    had_consumer_member = any(metadata.classic is None for metadata in removed)
+    if not (
+        had_consumer_member and draft.group.members and become_classic_if_all_are(draft, rebalances=True)
+    ):
         renew_epoch(draft, has_changed=True)
 
 
 def become_classic_if_all_are(draft: Draft, rebalances: bool) -> bool:
-    """Nobody speaks the new protocol any more. rebalances: partitions of somebody who left have to be shared out."""
+    """Downgrade the group if only classic members remain and the settings allow it. Return whether it was downgraded."""
     group, out = draft.group, draft.out
     if (
         group.classic_count < len(group.members)
@@ -133,14 +140,14 @@ def become_classic_if_all_are(draft: Draft, rebalances: bool) -> bool:
         return False
     out.records += [*group.tombstones(), classic]
     if rebalances:
-        became = GroupBecameClassic(group.group_id)
-        out.timers.append(Timer(("became classic", group.group_id), 0, became))
-    out.notes.append(f"group {group.group_id} is a classic group again")
+        downgraded = GroupBecameClassic(group.group_id)
+        out.timers.append(Timer(("became classic", group.group_id), 0, downgraded))
+    out.notes.append(f"Downgraded group {group.group_id} to a classic group: only classic members remain")
     return True
 
 
 def classic_form(draft: Draft) -> StoredGroup | None:
-    """None if its members have no protocol in common."""
+    """Return the equivalent classic group, or None if the members have no protocol in common."""
     group = draft.group
     common = [name for name, count in group.offers.items() if count == len(group.members)]
     if not common:

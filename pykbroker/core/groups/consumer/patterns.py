@@ -1,8 +1,8 @@
-"""Regular expressions that members subscribe to: which topics they stand for.
+"""Resolves the regular expressions that members subscribe to.
 
-Matching takes long where there are many topics, so it is done beside the machine: an effect asks for it, and the answer
-comes back as a command. Until then a new expression stands for nothing. They are matched anew when topics come or go, and
-from time to time for the sake of the access control lists, which decide what a client may know of.
+Matching is slow with many topics, so it runs as an effect whose result returns as a command. Until then a new
+expression matches nothing. Expressions are resolved again when topics are created or deleted, and periodically because
+the ACLs that determine the visible topics may change.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pykbroker.core.groups.subscribers import renew_epoch
 
 
 def renew_matches(draft: Draft, sees: Callable[[str], bool] | None) -> None:
-    """Ask for what has to be matched, one question of a group at a time."""
+    """Start a resolution if one is due and none is in flight for the group."""
     group = draft.group
     if group.patterns and not draft.volatile.is_matching and is_due(draft):
         draft.note(is_matching=True)
@@ -35,17 +35,17 @@ def is_due(draft: Draft) -> bool:
         return False
     if volatile.matched is None or volatile.matched.topics.keys() != image.topics.keys():
         return True
-    draft.note(matched=image)  # other topics have not come
+    draft.note(matched=image)  # The set of topics has not changed.
     return False
 
 
-def take_matches(draft: Draft, found: TopicsMatched) -> None:
-    """What was found counts from now on; members hear of it with their next heartbeats. Raises: Later."""
-    draft.looks_at(sum(map(len, found.matches.values())))
+def take_matches(draft: Draft, result: TopicsMatched) -> None:
+    """Store the resolved topics. Members receive the new partitions with later heartbeats."""
+    draft.looks_at(sum(map(len, result.matches.values())))
     group = draft.group
-    draft.note(is_matching=False, matched=found.image)
+    draft.note(is_matching=False, matched=result.image)
     has_changed = False
-    for pattern, topics in found.matches.items():
+    for pattern, topics in result.matches.items():
         if pattern in group.patterns:
             has_changed = has_changed or topics != group.topics_of_pattern(pattern)
             draft.write(PATTERN, MatchedTopics(topics, draft.now_ms), pattern)

@@ -1,6 +1,6 @@
-"""What is stored of consumer groups (KIP-848), and its form as Kafka's keys and values (wire/stored/consumer_groups.py).
+"""The records of consumer groups (KIP-848) and their formats (wire/stored/consumer_groups.py).
 
-Beside the parts that each type has, these are the topics that each regular expression stands for.
+In addition to the common parts, a consumer group stores the topics that each regular expression resolves to.
 """
 
 from __future__ import annotations
@@ -34,17 +34,14 @@ from wire.stored.consumer_groups import (
 )
 
 PATTERN, PARTITION_METADATA = "pattern", "partition metadata"
-"""The last is what Kafka up to 4.0 wrote instead of a hash. It is read only to be deleted."""
+"""Kafka up to 4.0 wrote the partition metadata instead of a metadata hash. It is read only so that it can be deleted."""
 
 Held = Mapping[bytes, Mapping[int, int]]
-"""Topic id -> partition -> member epoch since which the member has it (KIP-1251)."""
+"""Topic ID -> partition -> the member epoch in which the partition was assigned (KIP-1251)."""
 
 
 class CurrentAssignment(NamedTuple):
-    """What a member has. previous_epoch: its answer may have been lost, so that this one is taken, too.
-
-    revoking: partitions that it has to give back.
-    """
+    """A member's epoch and partitions. `revoking` has the partitions that are pending revocation."""
 
     epoch: int = 0
     previous_epoch: int = 0
@@ -54,13 +51,13 @@ class CurrentAssignment(NamedTuple):
 
 
 class MatchedTopics(NamedTuple):
-    """What a regular expression stood for at a time."""
+    """The topics that a regular expression matched, and when."""
 
     topics: frozenset[str]
     matched_ms: int
 
 
-# --- values -----------------------------------------------------------------------------------------------------------
+# --- conversions ------------------------------------------------------------------------------------------------------
 
 
 def metadata_to_wire(stored: Subscriber) -> ConsumerGroupMemberMetadataValue:
@@ -115,42 +112,42 @@ def current_to_wire(stored: CurrentAssignment) -> ConsumerGroupCurrentMemberAssi
     )
 
 
-def held_rows(held: Held) -> list[TopicPartitions]:
+def held_rows(partitions: Held) -> list[TopicPartitions]:
     return [
         TopicPartitions(
             topic_id=topic_id, partitions=list(epochs.keys()), assignment_epochs=list(epochs.values())
         )
-        for topic_id, epochs in held.items()
+        for topic_id, epochs in partitions.items()
     ]
 
 
 def current_from_wire(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment:
-    """Who came into a state that only a newer Kafka knows has to give everything back, and begins anew."""
+    """Decode an assignment. An unknown state becomes UNREVOKED, so the member must report its partitions to proceed."""
     states = {int(state): state for state in MemberState}
-    since = max(value.member_epoch, 0)
+    default_epoch = max(value.member_epoch, 0)
     return CurrentAssignment(
         value.member_epoch,
         value.previous_member_epoch,
         states.get(value.state, MemberState.UNREVOKED),
-        read_held(value.assigned_partitions, since),
-        read_held(value.partitions_pending_revocation, since),
+        read_held(value.assigned_partitions, default_epoch),
+        read_held(value.partitions_pending_revocation, default_epoch),
     )
 
 
-def read_held(rows: Iterable[TopicPartitions], since: int) -> Held:
-    """since: for what has no epochs of its own."""
-    held = {}
+def read_held(rows: Iterable[TopicPartitions], default_epoch: int) -> Held:
+    """Decode partitions with their assignment epochs, using `default_epoch` for rows that lack them."""
+    partitions = {}
     for row in rows:
         epochs = row.assignment_epochs
         if epochs is None or len(epochs) != len(row.partitions):
-            held[bytes(row.topic_id)] = dict.fromkeys(row.partitions, since)
+            partitions[bytes(row.topic_id)] = dict.fromkeys(row.partitions, default_epoch)
         else:
-            held[bytes(row.topic_id)] = dict(zip(row.partitions, epochs, strict=True))
-    return held
+            partitions[bytes(row.topic_id)] = dict(zip(row.partitions, epochs, strict=True))
+    return partitions
 
 
 def pattern_to_wire(stored: MatchedTopics) -> ConsumerGroupRegularExpressionValue:
-    """The version is that of Kafka's own metadata. With 0 a Kafka that takes over matches the topics anew."""
+    """Encode the topics with metadata version 0, so that a Kafka broker that takes over resolves the expression again."""
     return ConsumerGroupRegularExpressionValue(
         topics=sorted(stored.topics), version=0, timestamp=stored.matched_ms
     )

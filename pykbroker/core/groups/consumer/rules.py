@@ -1,4 +1,4 @@
-"""The settings of consumer groups, typed: a group's own before those of the cluster, and these before the broker's file."""
+"""The typed settings of consumer groups."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pykbroker.core.groups.rules import Settings, settings_of
 
 
 class ConsumerSettings(NamedTuple):
-    """Of one consumer group. assignment_interval_ms: the least time between two target assignments (KIP-1263)."""
+    """The effective settings of one group. `assignment_interval_ms` is the minimum time between assignments (KIP-1263)."""
 
     session_timeout_ms: int = 45_000
     heartbeat_interval_ms: int = 5_000
@@ -24,9 +24,7 @@ INTEGERS = {
 
 
 class ConsumerRules(NamedTuple):
-    """For groups of the consumer protocol (KIP-848). upgrades: a classic group becomes a consumer group when a member of it
-    joins; downgrades: and a classic one when the last such member is gone.
-    """
+    """The broker-level settings of consumer groups. `upgrades` and `downgrades` express the migration policy."""
 
     settings: ConsumerSettings = ConsumerSettings()
     max_size: int = 2**31 - 1
@@ -48,5 +46,4 @@ class ConsumerRules(NamedTuple):
         )
 
     def of(self, image: ClusterImage, group_id: str) -> ConsumerSettings:
-        """What is in force for a group."""
         return settings_of(image, group_id, self.settings, INTEGERS)[0]

@@ -1,4 +1,4 @@
-"""What consumers of the classic protocol say of themselves, and what they are told in their own form (ConsumerProtocol)."""
+"""Decodes the subscriptions and encodes the assignments of classic consumers. Kafka counterpart: ConsumerProtocol."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from wire.stored.consumer_protocol import (
     TopicPartition,
 )
 
-NEWEST = 3  # who meets a newer one reads it as this
+NEWEST = 3  # Later versions are parsed as this one.
 
 
 class Subscription(NamedTuple):
-    """topics: sorted. owned: topic id -> partitions."""
+    """A classic consumer's subscription. `topics` is sorted."""
 
     topics: tuple[str, ...]
     owned: Assignment
@@ -29,19 +29,19 @@ class Subscription(NamedTuple):
 
 
 def read_subscription(metadata: bytes, image: ClusterImage) -> Subscription:
-    """Raises: ApiError INCONSISTENT_GROUP_PROTOCOL if it is none."""
+    """Decode a subscription, or raise INCONSISTENT_GROUP_PROTOCOL."""
     try:
         fields, _ = ConsumerProtocolSubscription.parse(version_of(metadata), metadata, INT16.size)
     except WireError as error:
         raise ApiError(
-            ErrorCode.INCONSISTENT_GROUP_PROTOCOL, f"not a consumer's subscription: {error}"
+            ErrorCode.INCONSISTENT_GROUP_PROTOCOL, f"malformed consumer protocol subscription: {error}"
         ) from error
     owned = ids_of(fields.owned_partitions, image)
     return Subscription(tuple(sorted(set(fields.topics))), owned, fields.rack_id)
 
 
 def read_assignment(data: bytes, image: ClusterImage) -> Assignment:
-    """What the leader of a classic group gave a member: nothing, if there are no bytes or other ones."""
+    """Decode the assignment from a classic group's leader. Missing or malformed data counts as an empty assignment."""
     try:
         fields, _ = ConsumerProtocolAssignment.parse(version_of(data), data, INT16.size)
     except WireError:
@@ -50,7 +50,7 @@ def read_assignment(data: bytes, image: ClusterImage) -> Assignment:
 
 
 def assignment_bytes(assigned: Held, subscription: bytes, image: ClusterImage) -> bytes:
-    """In the version of the member's own subscription."""
+    """Encode an assignment in the version of the member's subscription."""
     version = version_of(subscription)
     names = image.topic_names
     rows = [
@@ -63,16 +63,15 @@ def assignment_bytes(assigned: Held, subscription: bytes, image: ClusterImage) -
 
 
 def version_of(data: bytes) -> int:
-    """Raises: WireError."""
     return min(prefix(data), NEWEST)
 
 
 def ids_of(rows: Sequence[TopicPartition], image: ClusterImage) -> Assignment:
-    """Topic id -> partitions, of those topics that exist."""
+    """Return the partitions by topic ID, omitting unknown topics."""
     topics = image.topics
-    found: dict[bytes, frozenset[int]] = {}
+    by_id: dict[bytes, frozenset[int]] = {}
     for row in rows:
         if row.topic in topics:
             topic_id = topics[row.topic].topic_id
-            found[topic_id] = found.get(topic_id, frozenset()).union(row.partitions)
-    return found
+            by_id[topic_id] = by_id.get(topic_id, frozenset()).union(row.partitions)
+    return by_id

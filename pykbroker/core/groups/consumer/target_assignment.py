@@ -1,4 +1,4 @@
-"""The target assignment of a consumer group (Kafka: TargetAssignmentBuilder)."""
+"""Computes the target assignment of a consumer group. Kafka counterpart: TargetAssignmentBuilder."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pykbroker.core.groups.subscribers import TopicIds
 
 
 def renew_target(draft: Draft) -> None:
-    """For the group's epoch, unless that was done for the epoch before only just now. Raises: Later."""
+    """Compute the target assignment if it is outdated and the assignment interval has elapsed."""
     if not draft.needs_target or draft.has_to_wait:
         return
     group, topics = draft.group, TopicIds(draft)
@@ -19,6 +19,6 @@ def renew_target(draft: Draft) -> None:
     draft.looks_at(topics.readers() + sum(topics.sizes.values()))
     default = draft.rules.assignors[0]
     assignor = group.preferred_assignor(default)
-    if assignor not in ASSIGNORS:  # the group was in the care of a Kafka that has one of its own
+    if assignor not in ASSIGNORS:  # A Kafka broker with a custom assignor stored this name.
         assignor = default
     draft.write_targets(ASSIGNORS[assignor](members, topics.sizes), draft.now_ms)

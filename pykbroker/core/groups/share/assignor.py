@@ -1,8 +1,8 @@
-"""Who is given which partitions of a share group: Kafka's assignor "simple".
+"""The "simple" assignor of share groups. Kafka counterpart: SimpleAssignor.
 
-Partitions are shared: with more members than partitions, several members have the same one. Every partition has a member,
-and every member a partition, as long as there are any. Members have equally many, give or take one, and keep what they have
-where that is possible. If they do not all read the same topics, these are shared out one by one.
+Every partition gets a member and every member gets a partition, so members share partitions if they outnumber them.
+Partition counts differ by at most one, and members keep their partitions where possible. If subscriptions differ, each
+topic is assigned separately.
 """
 
 from __future__ import annotations
@@ -18,90 +18,90 @@ NAME = "simple"
 
 
 def assign(
-    wants: Mapping[str, frozenset[bytes]],
-    sizes: Mapping[bytes, frozenset[int]],
-    held: Mapping[str, Assignment],
+    subscriptions: Mapping[str, frozenset[bytes]],
+    assignable: Mapping[bytes, frozenset[int]],
+    previous: Mapping[str, Assignment],
 ) -> dict[str, Assignment]:
-    """What each member is to have. wants: ids of topics by member. sizes: the partitions that can be assigned, by topic.
-    held: what members were to have until now.
-    """
-    found: dict[str, dict[bytes, set[int]]] = {member_id: {} for member_id in wants}
-    for members, topics in parts_of(wants):
-        places = [(topic, each) for topic in topics for each in sorted(sizes.get(topic, ()))]
-        for member_id, mine in share_out(members, places, held).items():
-            for topic, partition in mine:
-                found[member_id].setdefault(topic, set()).add(partition)
+    """Return each member's target, given its topic IDs, the assignable partitions of each topic, and the old targets."""
+    assignment: dict[str, dict[bytes, set[int]]] = {member_id: {} for member_id in subscriptions}
+    for members, topics in parts_of(subscriptions):
+        partitions = [(topic, each) for topic in topics for each in sorted(assignable.get(topic, ()))]
+        for member_id, own in share_out(members, partitions, previous).items():
+            for topic, partition in own:
+                assignment[member_id].setdefault(topic, set()).add(partition)
     return {
         member_id: {topic: frozenset(each) for topic, each in topics.items()}
-        for member_id, topics in found.items()
+        for member_id, topics in assignment.items()
     }
 
 
 def share_of_one(
-    places: Sequence[TopicIdPartition], members: int, number: int
+    partitions: Sequence[TopicIdPartition], members: int, number: int
 ) -> dict[bytes, frozenset[int]]:
-    """What a new member has until all is shared out anew: as many places as it will have then. The last come first, since
-    who has them keeps its first ones. members: how many there are with it. number: how many have come since, from 0.
+    """Return a new member's assignment until the next target is computed, with the size that it will have then.
+
+    It takes partitions from the end, because existing members keep their first ones. `members` includes the new member,
+    and `number` counts the members that joined before it since the last target.
     """
-    quota = -(-members // len(places)) * len(places) // members if places else 0
-    found: dict[bytes, frozenset[int]] = {}
-    for at in range(number * quota, (number + 1) * quota):
-        topic, partition = places[-1 - at % len(places)]
-        found[topic] = found.get(topic, frozenset()) | {partition}
-    return found
+    quota = -(-members // len(partitions)) * len(partitions) // members if partitions else 0
+    assignment: dict[bytes, frozenset[int]] = {}
+    for index in range(number * quota, (number + 1) * quota):
+        topic, partition = partitions[-1 - index % len(partitions)]
+        assignment[topic] = assignment.get(topic, frozenset()) | {partition}
+    return assignment
 
 
-def parts_of(wants: Mapping[str, frozenset[bytes]]) -> Iterable[tuple[list[str], list[bytes]]]:
-    """Members and topics that are served together: all, or the members of each topic."""
-    if len(set(wants.values())) <= 1:
-        topics = next(iter(wants.values()), frozenset())
-        yield list(wants), sorted(topics)
+def parts_of(subscriptions: Mapping[str, frozenset[bytes]]) -> Iterable[tuple[list[str], list[bytes]]]:
+    """Yield the members and topics to assign together: all if subscriptions are equal, otherwise one topic at a time."""
+    if len(set(subscriptions.values())) <= 1:
+        topics = next(iter(subscriptions.values()), frozenset())
+        yield list(subscriptions), sorted(topics)
         return
-    readers: dict[bytes, list[str]] = {}
-    for member_id, mine in wants.items():
-        for topic in mine:
-            readers.setdefault(topic, []).append(member_id)
-    for topic in sorted(readers):
-        yield readers[topic], [topic]
+    subscribers: dict[bytes, list[str]] = {}
+    for member_id, own in subscriptions.items():
+        for topic in own:
+            subscribers.setdefault(topic, []).append(member_id)
+    for topic in sorted(subscribers):
+        yield subscribers[topic], [topic]
 
 
 def share_out(
-    members: Sequence[str], places: Sequence[TopicIdPartition], held: Mapping[str, Assignment]
+    members: Sequence[str], partitions: Sequence[TopicIdPartition], previous: Mapping[str, Assignment]
 ) -> dict[str, set[TopicIdPartition]]:
-    """Each place for so many members that every member has one."""
-    if not places:
+    """Assign each partition to enough members that every member gets one."""
+    if not partitions:
         return {}
-    most = -(-len(members) // len(places))  # members of a place
-    room = dict.fromkeys(places, most)
-    topics = dict.fromkeys(topic for topic, _ in places)
-    wanted = quotas(len(members), most * len(places))
-    found: dict[str, set[TopicIdPartition]] = {}
-    for member_id, quota in zip(members, wanted, strict=True):
-        mine = found[member_id] = set()
-        had = held.get(member_id, NOTHING)
-        # The shorter of the two: where topics are shared out one by one, all that a member had would be walked for each.
-        for topic in had if len(had) <= len(topics) else topics:
-            for partition in sorted(had.get(topic, ())):
-                if len(mine) < quota and room.get((topic, partition)):
-                    mine.add((topic, partition))
-                    room[topic, partition] -= 1
-    # Those that nobody has come first, so that none is left without a member.
-    free = deque(sorted((place for place in places if room[place]), key=lambda place: -room[place]))
-    for member_id, quota in zip(members, wanted, strict=True):
-        mine = found[member_id]
+    members_per_partition = -(-len(members) // len(partitions))
+    free_slots = dict.fromkeys(partitions, members_per_partition)
+    topics = dict.fromkeys(topic for topic, _ in partitions)
+    member_quotas = quotas(len(members), members_per_partition * len(partitions))
+    assignment: dict[str, set[TopicIdPartition]] = {}
+    for member_id, quota in zip(members, member_quotas, strict=True):
+        own = assignment[member_id] = set()
+        old_target = previous.get(member_id, NOTHING)
+        # Iterate over the shorter collection. Otherwise assigning topic by topic would take quadratic time.
+        for topic in old_target if len(old_target) <= len(topics) else topics:
+            for partition in sorted(old_target.get(topic, ())):
+                if len(own) < quota and free_slots.get((topic, partition)):
+                    own.add((topic, partition))
+                    free_slots[topic, partition] -= 1
+    # Unassigned partitions come first, so that none is left without a member.
+    free = deque(sorted((key for key in partitions if free_slots[key]), key=lambda key: -free_slots[key]))
+    for member_id, quota in zip(members, member_quotas, strict=True):
+        own = assignment[member_id]
         for _ in range(len(free)):
-            if len(mine) >= quota:
+            if len(own) >= quota:
                 break
-            place = free.popleft()
-            if place not in mine:
-                mine.add(place)
-                room[place] -= 1
-            if room[place]:
-                free.append(place)
-    return found
+            key = free.popleft()
+            if key not in own:
+                own.add(key)
+                free_slots[key] -= 1
+            if free_slots[key]:
+                free.append(key)
+    return assignment
 
 
 def quotas(members: int, slots: int) -> list[int]:
-    """How many each member gets: as equal as can be."""
-    ends = [-(-slots * (at + 1) // members) for at in range(members)]
+    """Divide the slots among the members as evenly as possible."""
+    ends = [-(-slots * (index + 1) // members) for index in range(members)]
     return [end - start for start, end in zip([0, *ends], ends, strict=False)]

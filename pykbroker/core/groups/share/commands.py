@@ -1,7 +1,7 @@
-"""What a group coordinator is asked about share groups (KIP-932), and what it answers: plain values, blind to API versions.
+"""Commands and results of share groups (KIP-932). See core/groups/commands.py.
 
-See core/groups/commands.py. What a group knows of its partitions' state (where it stands, what was acknowledged) is kept by
-another coordinator (core/share_state): what is to be done there is an effect, whose result comes back as a command.
+The share coordinator (core/share_state) stores the start offset and the delivery state of each partition. Requests to
+it are effects, whose results return as commands.
 """
 
 from __future__ import annotations
@@ -17,8 +17,12 @@ from wire.errors import ErrorCode
 
 
 class ShareHeartbeat(NamedTuple):
-    """ShareGroupHeartbeat. epoch: 0 to join, -1 to leave. None is for what has not changed. waits: its answer may wait for
-    the state of partitions."""
+    """A ShareGroupHeartbeat request. None means that a field is unchanged.
+
+    Attributes:
+        epoch: The member epoch, or 0 to join and -1 to leave.
+        may_wait: The response may be delayed until the member's partitions are initialized.
+    """
 
     group_id: str
     member_id: str
@@ -33,7 +37,7 @@ class ShareHeartbeat(NamedTuple):
 
 
 class DescribeShareGroup(NamedTuple):
-    """ShareGroupDescribe. The result is None for an unknown group, and for one of another type."""
+    """A ShareGroupDescribe request for one group. The result is None unless it is a share group."""
 
     group_id: str
 
@@ -41,8 +45,6 @@ class DescribeShareGroup(NamedTuple):
 
 
 class DescribedSharer(NamedTuple):
-    """assigned: topic id -> partitions."""
-
     member_id: str
     rack_id: str | None
     epoch: int
@@ -60,7 +62,7 @@ class ShareGroupDescription(NamedTuple):
 
 
 class SharedPartitions(NamedTuple):
-    """Partitions whose state the group has, by topic id: those of DescribeShareGroupOffsets, if it names none."""
+    """A query for the group's initialized partitions, for a DescribeShareGroupOffsets request that lists none."""
 
     group_id: str
 
@@ -68,7 +70,7 @@ class SharedPartitions(NamedTuple):
 
 
 class MoveShareGroup(NamedTuple):
-    """AlterShareGroupOffsets. offsets: by topic id and partition, which exist. It makes the group if there is none."""
+    """An AlterShareGroupOffsets request for existing partitions, by topic ID. It creates a missing group."""
 
     group_id: str
     offsets: Mapping[bytes, Mapping[int, int]]
@@ -77,7 +79,7 @@ class MoveShareGroup(NamedTuple):
 
 
 class ForgetShareOffsets(NamedTuple):
-    """DeleteShareGroupOffsets. topic_ids: of topics that exist."""
+    """A DeleteShareGroupOffsets request for existing topics."""
 
     group_id: str
     topic_ids: tuple[bytes, ...]
@@ -86,15 +88,17 @@ class ForgetShareOffsets(NamedTuple):
 
 
 PartitionErrors = Mapping[TopicIdPartition, ErrorCode]
-"""Of those partitions that have one."""
+"""The errors of the partitions that failed."""
 
 
-# --- effects, and what comes back -------------------------------------------------------------------------------------
+# --- effects and their results ----------------------------------------------------------------------------------------
 
 
 class MakeState(NamedTuple):
-    """An effect: a group begins with these partitions. offsets: where, -1 for where the group's settings say. ticket: who
-    waits for it."""
+    """An effect that initializes partitions at the given start offsets. With -1, `share.auto.offset.reset` applies.
+
+    `ticket` is the admin request that waits for the result, if any.
+    """
 
     group_id: str
     state_epoch: int
@@ -112,7 +116,7 @@ class StateMade(NamedTuple):
 
 
 class DropState(NamedTuple):
-    """An effect: a group has no more to do with these partitions. why: who has asked for that, with its ticket."""
+    """An effect that deletes the state of partitions. `cause` and `ticket` identify the request that waits for it."""
 
     group_id: str
     partitions: Mapping[bytes, Collection[int]]
@@ -130,7 +134,7 @@ class StateDropped(NamedTuple):
 
 
 class StateIsLate(NamedTuple):
-    """A timer: members that wait for the state of their partitions are answered without it."""
+    """A timer command that completes the heartbeats that still wait for an initialization."""
 
     group_id: str
 

@@ -1,6 +1,6 @@
-"""A share group (KIP-932) as it stands: what its members have, and which partitions can be shared.
+"""The state of a share group (KIP-932). Kafka counterpart: ShareGroup.
 
-It keeps no offsets: where it stands is known for each partition (core/share_state).
+A share group has no committed offsets. The share coordinator stores its progress per partition (core/share_state).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from wire.errors import ErrorCode
 
 
 class Places(NamedTuple):
-    """What can be shared of some topics, in order. topics: their names. states: as they were then."""
+    """The sorted assignable partitions of a subscription. `states` and `topics` are the cache key."""
 
     states: StateMap | None = None
     topics: tuple[str, ...] = ()
@@ -29,9 +29,12 @@ class Places(NamedTuple):
 
 
 class Volatile(NamedTuple):
-    """What ends with the process. image: the cluster that the group's epoch takes account of. asked_ms: when the state of
-    partitions was last asked for, by topic id. checked: what was known of partitions when all that can be shared were in the
-    target assignment. places: of those that joined last.
+    """The state of a share group that is not stored.
+
+    Attributes:
+        image: The metadata image that the group epoch reflects.
+        requested_ms: When initialization was last requested, by topic ID.
+        checked_states: The last `states` whose partitions were all found in the target assignment.
     """
 
     image: ClusterImage | None = None
@@ -41,8 +44,6 @@ class Volatile(NamedTuple):
 
 
 class ShareGroup(SubscribedGroup[Assignment, Share]):
-    """states: what is known of partitions."""
-
     group_type = SHARE
     keeps_offsets = False
     first_epoch = GroupEpoch(0)
@@ -61,24 +62,24 @@ class ShareGroup(SubscribedGroup[Assignment, Share]):
 
     @property
     def state(self) -> GroupState:
-        """Nobody has to give anything back, so there are no others."""
+        """The state is Stable or Empty, because members never revoke partitions."""
         return GroupState.STABLE if self.members else GroupState.EMPTY
 
     def takes(self, command: type) -> bool:
-        """To be deleted takes a while: see states.py."""
+        """Handle DeleteGroups too, because it must first delete the state of the partitions (states.py)."""
         return super().takes(command) or command is DeleteGroup
 
     def commit_error(self, _turn: Turn, _command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
         return ErrorCode.GROUP_ID_NOT_FOUND
 
     def forget_topics(self, topic_ids: Collection[bytes]) -> Iterator[PartRecord]:
-        """Nothing needs to be asked for: their state goes with them."""
-        left: Any = [
+        """Drop the topics from `states`. The share coordinator deletes their state by itself."""
+        remaining: Any = [
             {topic_id: each for topic_id, each in rows.items() if topic_id not in topic_ids}
             for rows in self.states
         ]
-        if left != list(self.states):
-            yield PartRecord(SHARE, STATES, self.group_id, "", StateMap(*left))
+        if remaining != list(self.states):
+            yield PartRecord(SHARE, STATES, self.group_id, "", StateMap(*remaining))
 
 
 Draft = GroupDraft[ShareGroup]

@@ -1,10 +1,8 @@
-"""ShareGroupHeartbeat (KIP-932): a member joins, lives, gets partitions, and leaves.
+"""ShareGroupHeartbeat (KIP-932). Kafka counterparts: GroupMetadataManager.shareGroupHeartbeat and shareGroupLeave.
 
-Kafka: GroupMetadataManager.shareGroupHeartbeat, shareGroupLeave.
-
-Partitions can be shared once their state is there (states.py). A member that joins waits for that: it is a matter of
-milliseconds, while its next heartbeat may be seconds away. In Kafka it gets its partitions with that one. Nor does it wait
-for the next target assignment: until then it has a share of its own, for which the others are not looked at.
+A partition can be assigned once its state is initialized (states.py). Unlike in Kafka, the response to a joining member
+waits for that, because it takes milliseconds and the next heartbeat may be seconds away. A joining member also does not
+wait for the assignment interval: it gets an interim assignment that is computed without the other members' targets.
 """
 
 from __future__ import annotations
@@ -26,27 +24,27 @@ from wire.errors import ErrorCode
 
 
 def check_request(command: ShareHeartbeat) -> None:
-    """Raises: ApiError INVALID_REQUEST."""
+    """Raise INVALID_REQUEST if the request is invalid regardless of the group's state."""
     problem = None
     for name, text in (
-        ("member id", command.member_id),
-        ("group id", command.group_id),
-        ("rack id", command.rack_id),
+        ("member ID", command.member_id),
+        ("group ID", command.group_id),
+        ("rack ID", command.rack_id),
     ):
         if text is not None and not text.strip():
             problem = f"the {name} is empty"
     if problem is None and command.epoch < LEAVES:
-        problem = f"there is no member epoch {command.epoch}"
+        problem = f"invalid member epoch {command.epoch}"
     elif problem is None and command.epoch == JOINS and not command.topics:
-        problem = "who joins has to say what it subscribes to"
+        problem = "a joining member must subscribe to at least one topic"
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
 
 
 def heartbeat(draft: Draft, command: ShareHeartbeat) -> PartitionsResult | None:
-    """Of a member that joins or stays. None: its answer waits for the state of partitions; then it is to be heard once more.
+    """Handle the heartbeat of a joining or existing member.
 
-    Raises: ApiError, Later.
+    Return None if the response must wait for an initialization. The heartbeat is then processed again.
     """
     member_id = command.member_id
     member = draft.admit(member_id, command.epoch)
@@ -54,8 +52,8 @@ def heartbeat(draft: Draft, command: ShareHeartbeat) -> PartitionsResult | None:
     new = updated(old, command)
     if member is None or new != old:
         draft.write(MEMBER, new, member_id)
-    reads_others = new.topics != old.topics
-    renew_epoch(draft, reads_others or has_unshared(draft))
+    has_new_subscription = new.topics != old.topics
+    renew_epoch(draft, has_new_subscription or has_unshared(draft))
     draft.begin_session(member_id)
     ask_for_states(draft)
     is_new = not before.epoch
@@ -68,65 +66,66 @@ def heartbeat(draft: Draft, command: ShareHeartbeat) -> PartitionsResult | None:
         number = group.epoch.epoch - group.target_epoch.epoch - 1
         target = share_of_one(places_of(draft, member_id), len(group.members), number)
         draft.write(TARGET, target, member_id)
-    current = reconcile(draft, member_id, reads_others)
+    current = reconcile(draft, member_id, has_new_subscription)
     return heard(draft, member_id, current, before, command.epoch == JOINS or command.topics is not None)
 
 
 def places_of(draft: Draft, member_id: str) -> Sequence[TopicIdPartition]:
-    """What can be shared of what the member reads. Most members read the same, and it is put in order once."""
+    """Return the member's initialized partitions in order. The list is cached, because most members subscribe alike."""
     states, metadata = draft.group.states, draft.group.members[member_id].metadata
-    known: Places = draft.volatile.places
-    if known.states is not states or known.topics != metadata.topics:
-        readable = ReadTopics(draft, metadata)
-        found = [
+    cached: Places = draft.volatile.places
+    if cached.states is not states or cached.topics != metadata.topics:
+        subscribed_ids = ReadTopics(draft, metadata)
+        assignable = [
             (topic_id, each)
             for topic_id in sorted(states.made)
-            if topic_id in readable
+            if topic_id in subscribed_ids
             for each in sorted(states.made[topic_id].partitions)
         ]
-        draft.looks_at(len(found))
-        known = Places(states, metadata.topics, found)
-        draft.note(places=known)
-    return known.all
+        draft.looks_at(len(assignable))
+        cached = Places(states, metadata.topics, assignable)
+        draft.note(places=cached)
+    return cached.all
 
 
 def has_unshared(draft: Draft) -> bool:
-    """Whether there are partitions to share that are not in the target assignment of this epoch. Of a topic that was deleted
-    while no coordinator was there, some may still be known."""
+    """Return whether a current target assignment lacks initialized partitions.
+
+    Unknown topic IDs are ignored, because a topic may have been deleted while the group had no coordinator.
+    """
     group = draft.group
     if draft.volatile.checked is group.states or draft.needs_target:
         return False
     subscribed = group.subscribed_topics()
     for topic_id, (topic, partitions) in group.states.made.items():
         if topic in subscribed and topic_id in draft.image.topic_names:
-            shared = frozenset().union(*(target.get(topic_id, ()) for target in group.targets.values()))
-            if shared != partitions:
+            assigned_ids = frozenset().union(*(target.get(topic_id, ()) for target in group.targets.values()))
+            if assigned_ids != partitions:
                 return True
     draft.note(checked=group.states)
     return False
 
 
 def renew_targets(draft: Draft) -> None:
-    """Raises: Later."""
     group, topics = draft.group, TopicIds(draft)
-    made = group.states.made
-    draft.looks_at(topics.readers() + sum(len(each.partitions) for each in made.values()))
-    wants = {member_id: topics.of(member_id).intersection(made) for member_id in group.members}
-    sizes = {topic_id: each.partitions for topic_id, each in made.items()}
-    draft.write_targets(assign(wants, sizes, group.targets), draft.now_ms)
+    initialized = group.states.made
+    draft.looks_at(topics.readers() + sum(len(each.partitions) for each in initialized.values()))
+    subscriptions = {member_id: topics.of(member_id).intersection(initialized) for member_id in group.members}
+    partitions_by_topic = {topic_id: each.partitions for topic_id, each in initialized.items()}
+    draft.write_targets(assign(subscriptions, partitions_by_topic, group.targets), draft.now_ms)
 
 
-def reconcile(draft: Draft, member_id: str, reads_others: bool) -> Share:
-    """What the member has from now on: partitions are shared, so it waits for nobody."""
+def reconcile(draft: Draft, member_id: str, has_new_subscription: bool) -> Share:
+    """Move the member straight to its target. Partitions are shared, so nothing has to be revoked first."""
     group = draft.group
     current = group.members[member_id].current
     target_epoch = group.target_epoch.epoch
-    if current.epoch == target_epoch and not reads_others:
+    if current.epoch == target_epoch and not has_new_subscription:
         return current
     target = group.target(member_id)
     draft.looks_at(sum(map(len, target.values())))
-    readable = ReadTopics(draft, group.members[member_id].metadata)
-    assigned = {topic_id: each for topic_id, each in target.items() if topic_id in readable}
+    subscribed_ids = ReadTopics(draft, group.members[member_id].metadata)
+    assigned = {topic_id: each for topic_id, each in target.items() if topic_id in subscribed_ids}
     previous = current.previous_epoch if current.epoch == target_epoch else current.epoch
     new = Share(target_epoch, previous, assigned)
     if new == current:

@@ -1,8 +1,8 @@
-"""Share groups (KIP-932), whose members share the records of each partition.
+"""Share groups (KIP-932), whose members consume the same partitions cooperatively.
 
-heartbeat.py   ShareGroupHeartbeat, assignments      group.py     a group as it stands
-states.py      partitions that can be shared         assignor.py  who gets what
-commands.py    what is asked and answered            records.py   what is stored
+heartbeat.py  ShareGroupHeartbeat, target assignments    group.py     the state of a group
+states.py     initialization and deletion of state       assignor.py  the simple assignor
+commands.py   commands, results and effects              records.py   stored records
 """
 
 from __future__ import annotations
@@ -36,12 +36,10 @@ from pykbroker.core.groups.turn import Turn
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-LONGEST_WAIT_MS = 1_000  # of a member that joins, for the state of its partitions
+LONGEST_WAIT_MS = 1_000  # How long a joining member waits for its partitions to be initialized.
 
 
 class ShareGroups(DecidedGroups):
-    """_joining: by group, who waits for the state of partitions."""
-
     group_class = ShareGroup
     rules_class = ShareRules
     new = Volatile()
@@ -49,7 +47,7 @@ class ShareGroups(DecidedGroups):
 
     def __init__(self, directory: Directory) -> None:
         super().__init__(directory)
-        self._joining: dict[str, list[Waiting]] = {}
+        self._joining: dict[str, list[Waiting]] = {}  # The parked heartbeats of each group.
 
     @staticmethod
     def change(draft: Draft, command: Any) -> Any:
@@ -69,8 +67,8 @@ class ShareGroups(DecidedGroups):
             return forget(draft, command)
         if isinstance(command, DeleteGroup):
             return delete(draft, command)
-        if not isinstance(command, StateIsLate) and (late := draft.late_member(command)) is not None:
-            fence(draft, late)
+        if not isinstance(command, StateIsLate) and (expired_id := draft.late_member(command)) is not None:
+            fence(draft, expired_id)
         return None
 
     def refused(self, command: Any, error: ApiError) -> PartitionsResult | ErrorCode:
@@ -85,24 +83,27 @@ class ShareGroups(DecidedGroups):
         return isinstance(command, MoveShareGroup) or getattr(command, "epoch", None) == JOINS
 
     def take_over(self, _turn: Turn, other: Group) -> ShareGroup:
-        """It would not know what to do with offsets."""
-        raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"group {other.group_id} is a {other.group_type} group")
+        """Refuse the conversion, because a share group cannot use committed offsets."""
+        raise ApiError(
+            ErrorCode.GROUP_ID_NOT_FOUND,
+            f"group {other.group_id} is a {other.group_type} group, not a share group",
+        )
 
-    # --- who waits for the state of partitions -----------------------------------------------------------------------
+    # --- requests that wait for the share coordinator ----------------------------------------------------------------
 
-    def put_off(self, turn: Turn, command: Any, ticket: Ticket) -> None:
-        """Others are answered when what they have asked for is done."""
+    def put_off(self, ctx: Turn, command: Any, ticket: Ticket) -> None:
+        """Park a heartbeat. The ticket of an admin request travels with its effect instead."""
         if isinstance(command, ShareHeartbeat):
             group_id = command.group_id
             self._joining.setdefault(group_id, []).append((command._replace(waits=False), ticket))
-            turn.out.timers.append(Timer(("share", group_id), LONGEST_WAIT_MS, StateIsLate(group_id)))
+            ctx.out.timers.append(Timer(("share", group_id), LONGEST_WAIT_MS, StateIsLate(group_id)))
 
     def follow(self, command: Any, ticket: Ticket | None) -> list[Waiting]:
         if isinstance(command, StateDropped):
             return [(command, command.dropped.ticket)]
         if isinstance(command, StateMade | StateIsLate):
-            asked = command.made.ticket if isinstance(command, StateMade) else None
-            return [(command, asked), *self._joining.pop(command.group_id, ())]
+            admin_ticket = command.made.ticket if isinstance(command, StateMade) else None
+            return [(command, admin_ticket), *self._joining.pop(command.group_id, ())]
         return [(command, ticket)]
 
     def parked(self) -> Iterator[Ticket]:
@@ -110,14 +111,14 @@ class ShareGroups(DecidedGroups):
         for waiting in self._joining.values():
             yield from (ticket for _, ticket in waiting if ticket is not None)
 
-    # --- as people see them ------------------------------------------------------------------------------------------
+    # --- read-only commands ------------------------------------------------------------------------------------------
 
     def read(
         self, group: ShareGroup | None, command: Any
     ) -> ShareGroupDescription | Mapping[bytes, Collection[int]] | None:
         if isinstance(command, SharedPartitions):
-            made = {} if group is None else group.states.made
-            return {topic_id: each.partitions for topic_id, each in made.items()}
+            initialized = {} if group is None else group.states.made
+            return {topic_id: each.partitions for topic_id, each in initialized.items()}
         if group is None:
             return None
         members = tuple(

@@ -1,7 +1,6 @@
-"""What is stored of share groups (KIP-932), and its form as Kafka's keys and values (wire/stored/share_groups.py).
+"""The records of share groups (KIP-932) and their formats (wire/stored/share_groups.py).
 
-Beside the parts that each type has, this is one more: which partitions have a state for this group, and which are about to
-get one or to lose it.
+In addition to the common parts, a share group stores which partitions have state in the share coordinator (states.py).
 """
 
 from __future__ import annotations
@@ -39,11 +38,11 @@ from wire.stored.share_groups import (
 )
 
 STATES = "states"
-STABLE = 0  # the only state of a member: nothing has to be given back
+STABLE = 0  # The only member state, because share group members never revoke partitions.
 
 
 class Share(NamedTuple):
-    """What a member has. previous_epoch: its answer may have been lost, so that this one is taken, too."""
+    """A member's epoch and partitions."""
 
     epoch: int = 0
     previous_epoch: int = -1
@@ -51,22 +50,21 @@ class Share(NamedTuple):
 
 
 class NamedPartitions(NamedTuple):
-    """Of a topic; its name is for people who read the log."""
+    """Partitions of one topic. The name is stored for people who inspect the log."""
 
     topic: str
     partitions: frozenset[int]
 
 
 class StateMap(NamedTuple):
-    """Partitions by topic id. making: their state is asked for. made: they can be assigned. dropping: names of topics whose
-    state is to go."""
+    """The partitions in each phase, by topic ID. `deleting` has only topic names."""
 
     making: Mapping[bytes, NamedPartitions] = NOTHING
     made: Mapping[bytes, NamedPartitions] = NOTHING
     dropping: Mapping[bytes, str] = NOTHING
 
 
-# --- values -----------------------------------------------------------------------------------------------------------
+# --- conversions ------------------------------------------------------------------------------------------------------
 
 
 def sharer_to_wire(stored: Subscriber) -> ShareGroupMemberMetadataValue:
@@ -114,11 +112,13 @@ def named_rows(topics: Mapping[bytes, NamedPartitions]) -> list[TopicPartitionsI
 
 
 def states_from_wire(value: ShareGroupStatePartitionMetadataValue) -> StateMap:
-    making, made = (
+    initializing, initialized = (
         {bytes(row.topic_id): NamedPartitions(row.topic_name, frozenset(row.partitions)) for row in rows}
         for rows in (value.initializing_topics, value.initialized_topics)
     )
-    return StateMap(making, made, {bytes(row.topic_id): row.topic_name for row in value.deleting_topics})
+    return StateMap(
+        initializing, initialized, {bytes(row.topic_id): row.topic_name for row in value.deleting_topics}
+    )
 
 
 FORMS = {

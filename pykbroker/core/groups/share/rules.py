@@ -1,4 +1,4 @@
-"""The settings of share groups, typed: a group's own before those of the cluster, and these before the broker's file."""
+"""The typed settings of share groups."""
 
 from __future__ import annotations
 
@@ -12,9 +12,14 @@ READ_COMMITTED = "read_committed"
 
 
 class ShareSettings(NamedTuple):
-    """Of one group. lock_ms: how long a member holds a record. most_deliveries: after so many a record is given up.
-    most_locks: records of one partition that may be held at once. offset_reset: where a new group begins. dead_letters: the
-    topic for what is given up; "" if there is none. copies: it gets the records whole.
+    """The effective settings of one share group.
+
+    Attributes:
+        delivery_count_limit: A record is archived after this many deliveries.
+        max_record_locks: The limit on in-flight records per partition.
+        allows_renew: Members may renew their acquisition locks.
+        dead_letter_topic: The topic that receives rejected and exhausted records, or "" for none.
+        copies_dead_letters: That topic receives a full copy of each record.
     """
 
     session_timeout_ms: int = 45_000
@@ -31,7 +36,7 @@ class ShareSettings(NamedTuple):
 
     @property
     def given_up(self) -> int:
-        """The state of records that are rejected, or were delivered too often."""
+        """The state of records that were rejected or have reached the delivery count limit."""
         return ARCHIVING if self.dead_letters else ARCHIVED
 
 
@@ -46,9 +51,7 @@ INTEGERS = {
 
 
 class ShareRules(NamedTuple):
-    """settings: of a group that has none of its own. retry_ms: after that time a partition whose state should have been made
-    is tried again.
-    """
+    """The broker-level settings of share groups. An unfinished initialization is retried after `retry_ms`."""
 
     settings: ShareSettings = ShareSettings()
     max_size: int = 200
@@ -64,14 +67,13 @@ class ShareRules(NamedTuple):
         )
 
     def of(self, image: ClusterImage, group_id: str) -> ShareSettings:
-        """What is in force for a group."""
-        settings, own = settings_of(image, group_id, self.settings, INTEGERS)
-        if not own:
+        settings, overrides = settings_of(image, group_id, self.settings, INTEGERS)
+        if not overrides:
             return settings
         return settings._replace(
-            offset_reset=own.get("share.auto.offset.reset", settings.offset_reset),
-            isolation_level=own.get("share.isolation.level", settings.isolation_level).lower(),
-            renews=own.get("share.renew.acknowledge.enable", "true").lower() == "true",
-            dead_letters=own.get("errors.deadletterqueue.topic.name", ""),
-            copies=own.get("errors.deadletterqueue.copy.record.enable", "").lower() == "true",
+            offset_reset=overrides.get("share.auto.offset.reset", settings.offset_reset),
+            isolation_level=overrides.get("share.isolation.level", settings.isolation_level).lower(),
+            renews=overrides.get("share.renew.acknowledge.enable", "true").lower() == "true",
+            dead_letters=overrides.get("errors.deadletterqueue.topic.name", ""),
+            copies=overrides.get("errors.deadletterqueue.copy.record.enable", "").lower() == "true",
         )

@@ -1,10 +1,11 @@
-"""Which partitions have a state for a group: where it stands there, and what of them is done (core/share_state).
+"""Tracks which partitions of a share group have state in the share coordinator (core/share_state).
 
-    making      their state is asked for                 made       they can be assigned
-    dropping    the group has no more to do with them
+    initializing   InitializeShareGroupState was requested.
+    initialized    The partitions can be assigned.
+    deleting       DeleteShareGroupState was requested.
 
-What stands here is written before anything is asked for, so that nothing stays behind when a coordinator dies: whoever comes
-next asks again. (Kafka: GroupMetadataManager, about shareGroupStatePartitionMetadata)
+The coordinator stores each intent before it sends the request. If it fails, its successor can repeat the request, so no
+state is orphaned. Kafka counterpart: ShareGroupStatePartitionMetadata in GroupMetadataManager.
 """
 
 from __future__ import annotations
@@ -26,25 +27,27 @@ from pykbroker.core.groups.share.records import STATES, NamedPartitions, StateMa
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-FROM_SETTINGS = -1  # offset: the leader finds it when the first member reads
+FROM_SETTINGS = -1  # The partition leader resolves the start offset from share.auto.offset.reset.
 
 
 def ask_for_states(draft: Draft) -> None:
-    """For what members read and what has none: of new topics, and of topics that have grown."""
+    """Request state for the subscribed partitions that have none, which belong to new or expanded topics."""
     group, topics = draft.group, draft.image.topics
-    states, asked_ms = group.states, draft.volatile.asked_ms
+    states, requested_ms = group.states, draft.volatile.asked_ms
     missing: dict[bytes, NamedPartitions] = {}
     for name in group.subscribed_topics():
         topic = topics.get(name)
         if topic is None:
             continue
-        made = states.made.get(topic.topic_id)
-        if made is not None and len(made.partitions) >= len(topic.partitions):
+        initialized = states.made.get(topic.topic_id)
+        if initialized is not None and len(initialized.partitions) >= len(topic.partitions):
             continue
-        if draft.now_ms - asked_ms.get(topic.topic_id, -draft.rules.retry_ms) < draft.rules.retry_ms:
+        if draft.now_ms - requested_ms.get(topic.topic_id, -draft.rules.retry_ms) < draft.rules.retry_ms:
             continue
-        wanted = frozenset(range(len(topic.partitions))) - (made.partitions if made else frozenset())
-        missing[topic.topic_id] = NamedPartitions(name, wanted)
+        requested = frozenset(range(len(topic.partitions))) - (
+            initialized.partitions if initialized else frozenset()
+        )
+        missing[topic.topic_id] = NamedPartitions(name, requested)
     if missing:
         begin_making(draft, missing)
         offsets = {
@@ -53,82 +56,84 @@ def ask_for_states(draft: Draft) -> None:
         draft.out.effects.append(MakeState(group.group_id, group.epoch.epoch, offsets))
 
 
-def begin_making(draft: Draft, wanted: Mapping[bytes, NamedPartitions]) -> None:
-    making, made, dropping = draft.group.states
-    making = joined(making, wanted)
-    dropping = {topic_id: name for topic_id, name in dropping.items() if topic_id not in wanted}
-    draft.write(STATES, StateMap(making, made, dropping))
-    draft.note(asked_ms={**draft.volatile.asked_ms, **dict.fromkeys(wanted, draft.now_ms)})
+def begin_making(draft: Draft, requested: Mapping[bytes, NamedPartitions]) -> None:
+    initializing, initialized, deleting = draft.group.states
+    initializing = joined(initializing, requested)
+    deleting = {topic_id: name for topic_id, name in deleting.items() if topic_id not in requested}
+    draft.write(STATES, StateMap(initializing, initialized, deleting))
+    draft.note(asked_ms={**draft.volatile.asked_ms, **dict.fromkeys(requested, draft.now_ms)})
 
 
 def is_making(draft: Draft) -> bool:
-    """Whether an answer about them is to come."""
-    asked_ms, retry_ms = draft.volatile.asked_ms, draft.rules.retry_ms
+    """Return whether an initialization is in flight and not yet due for a retry."""
+    requested_ms, retry_ms = draft.volatile.asked_ms, draft.rules.retry_ms
     return any(
-        draft.now_ms - asked_ms.get(topic_id, -retry_ms) < retry_ms for topic_id in draft.group.states.making
+        draft.now_ms - requested_ms.get(topic_id, -retry_ms) < retry_ms
+        for topic_id in draft.group.states.making
     )
 
 
 def take_made(draft: Draft, result: StateMade) -> PartitionErrors:
-    """Those that have a state now can be assigned. The others are asked for by the next heartbeat."""
-    making, made, dropping = draft.group.states
+    """Mark the successful partitions as initialized. The next heartbeat retries the others."""
+    initializing, initialized, deleting = draft.group.states
     new: dict[bytes, NamedPartitions] = {}
-    left = dict(making)
-    asked = result.made.offsets
-    for topic_id, offsets in asked.items():
-        row = making.get(topic_id)
-        if row is None:  # the topic or the group's interest in it is gone meanwhile
+    remaining = dict(initializing)
+    requested = result.made.offsets
+    for topic_id, offsets in requested.items():
+        row = initializing.get(topic_id)
+        if row is None:  # The topic or its offsets were deleted meanwhile.
             continue
-        good = frozenset(each for each in offsets if (topic_id, each) not in result.errors)
-        if good:
-            new[topic_id] = NamedPartitions(row.topic, good)
+        succeeded = frozenset(each for each in offsets if (topic_id, each) not in result.errors)
+        if succeeded:
+            new[topic_id] = NamedPartitions(row.topic, succeeded)
         rest = row.partitions.difference(offsets)
         if rest:
-            left[topic_id] = NamedPartitions(row.topic, rest)
+            remaining[topic_id] = NamedPartitions(row.topic, rest)
         else:
-            del left[topic_id]
-    draft.write(STATES, StateMap(left, joined(made, new), dropping))
-    known = draft.volatile.asked_ms
-    draft.note(asked_ms={topic_id: known[topic_id] for topic_id in known if topic_id not in asked})
+            del remaining[topic_id]
+    draft.write(STATES, StateMap(remaining, joined(initialized, new), deleting))
+    requested_ms = draft.volatile.asked_ms
+    draft.note(
+        asked_ms={topic_id: requested_ms[topic_id] for topic_id in requested_ms if topic_id not in requested}
+    )
     return result.errors
 
 
 def joined(
     some: Mapping[bytes, NamedPartitions], more: Mapping[bytes, NamedPartitions]
 ) -> dict[bytes, NamedPartitions]:
-    found = dict(some)
+    merged = dict(some)
     for topic_id, (topic, partitions) in more.items():
-        before = found.get(topic_id)
-        found[topic_id] = NamedPartitions(topic, partitions | before.partitions if before else partitions)
-    return found
+        before = merged.get(topic_id)
+        merged[topic_id] = NamedPartitions(topic, partitions | before.partitions if before else partitions)
+    return merged
 
 
-# --- what administrators ask for, of groups without members -----------------------------------------------------------
+# --- admin operations, which require an empty group -------------------------------------------------------------------
 
 
 def check_idle(draft: Draft) -> None:
-    """Raises: ApiError NON_EMPTY_GROUP."""
     if draft.group.members:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
 
 def move(draft: Draft, command: MoveShareGroup) -> PartitionErrors | None:
-    """None: the answer comes with the states. Raises: ApiError."""
+    """Start AlterShareGroupOffsets. Return None if the response waits for the share coordinator."""
     check_idle(draft)
     names = draft.image.topic_names
     offsets = {topic_id: each for topic_id, each in command.offsets.items() if topic_id in names}
     if not offsets:
         return {}
-    wanted = {
+    requested = {
         topic_id: NamedPartitions(names[topic_id], frozenset(each)) for topic_id, each in offsets.items()
     }
-    begin_making(draft, wanted)
+    begin_making(draft, requested)
     draft.out.effects.append(MakeState(command.group_id, draft.group.epoch.epoch, offsets, draft.ticket))
     return None
 
 
 def forget(draft: Draft, command: ForgetShareOffsets) -> dict[bytes, ErrorCode] | None:
-    """The same."""
+    """Start DeleteShareGroupOffsets. Return None if the response waits for the share coordinator."""
     check_idle(draft)
     states = draft.group.states
     known = [each for each in command.topic_ids if each in states.made or each in states.dropping]
@@ -139,7 +144,7 @@ def forget(draft: Draft, command: ForgetShareOffsets) -> dict[bytes, ErrorCode] 
 
 
 def delete(draft: Draft, command: DeleteGroup) -> ErrorCode | None:
-    """First the state of its partitions goes, then the group."""
+    """Delete the group, or return None and first delete the state of its partitions."""
     check_idle(draft)
     states = draft.group.states
     known = {*states.making, *states.made, *states.dropping}
@@ -150,43 +155,48 @@ def delete(draft: Draft, command: DeleteGroup) -> ErrorCode | None:
     return ErrorCode.NONE
 
 
-def begin_dropping(draft: Draft, topic_ids: Collection[bytes], why: ForgetShareOffsets | DeleteGroup) -> None:
-    """Those whose deletion was begun before and not finished are among them."""
-    making, made, dropping = draft.group.states
-    known = joined(making, made)
-    found: dict[bytes, Collection[int]] = {}
-    names = dict(dropping)
+def begin_dropping(
+    draft: Draft, topic_ids: Collection[bytes], cause: ForgetShareOffsets | DeleteGroup
+) -> None:
+    """Request the deletion of the topics' state, including topics whose earlier deletion did not finish."""
+    initializing, initialized, deleting = draft.group.states
+    known = joined(initializing, initialized)
+    to_delete: dict[bytes, Collection[int]] = {}
+    names = dict(deleting)
     for topic_id in topic_ids:
         if topic_id in known:
-            found[topic_id], names[topic_id] = known[topic_id].partitions, known[topic_id].topic
-        elif (topic := draft.image.topic_by_id(topic_id)) is not None and topic_id in dropping:
-            found[topic_id] = range(len(topic.partitions))
-    making, made = ({key: each for key, each in rows.items() if key not in found} for rows in (making, made))
-    draft.write(STATES, StateMap(making, made, names))
-    draft.out.effects.append(DropState(why.group_id, found, why, draft.ticket))
+            to_delete[topic_id], names[topic_id] = known[topic_id].partitions, known[topic_id].topic
+        elif (topic := draft.image.topic_by_id(topic_id)) is not None and topic_id in deleting:
+            to_delete[topic_id] = range(len(topic.partitions))
+    initializing, initialized = (
+        {key: each for key, each in rows.items() if key not in to_delete}
+        for rows in (initializing, initialized)
+    )
+    draft.write(STATES, StateMap(initializing, initialized, names))
+    draft.out.effects.append(DropState(cause.group_id, to_delete, cause, draft.ticket))
 
 
 def take_dropped(draft: Draft, result: StateDropped) -> dict[bytes, ErrorCode] | ErrorCode:
-    """Raises: ApiError NON_EMPTY_GROUP."""
-    partitions, why = result.dropped.partitions, result.dropped.why
-    # What is gone need not be deleted.
+    """Complete the DeleteGroups or DeleteShareGroupOffsets request that deleted the state."""
+    partitions, cause = result.dropped.partitions, result.dropped.why
+    # A partition that no longer exists counts as deleted.
     errors = {
         topic_id: error
         for (topic_id, _), error in result.errors.items()
         if error is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     }
-    if isinstance(why, DeleteGroup):
+    if isinstance(cause, DeleteGroup):
         if errors:
             return next(iter(errors.values()))
         check_idle(draft)
         draft.out.records.extend(draft.group.tombstones())
         return ErrorCode.NONE
-    making, made, dropping = draft.group.states
-    left = {
+    initializing, initialized, deleting = draft.group.states
+    remaining = {
         topic_id: name
-        for topic_id, name in dropping.items()
+        for topic_id, name in deleting.items()
         if topic_id not in partitions or topic_id in errors
     }
-    draft.write(STATES, StateMap(making, made, left))
-    codes = dict.fromkeys(why.topic_ids, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    draft.write(STATES, StateMap(initializing, initialized, remaining))
+    codes = dict.fromkeys(cause.topic_ids, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     return codes | dict.fromkeys(partitions, ErrorCode.NONE) | errors

@@ -1,8 +1,8 @@
-"""Who is to have which task: the assignor "sticky" (KIP-1071; Kafka: StickyTaskAssignor).
+"""The "sticky" task assignor (KIP-1071). Kafka counterpart: StickyTaskAssignor.
 
-A task stays where it runs, or goes to where its state is kept, as long as no member gets more than its share. What is left
-goes to the process with the least to do for each of its members, and there to the member that has least. Copies of a task's
-state (standbys) are in other processes than the task.
+A task stays on its member, or moves to a member that has its state, as long as that member is within its quota. Each
+remaining task goes to the least loaded member of the process with the fewest tasks per member. A task and its standbys
+are all in different processes.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ STICKY = "sticky"
 
 
 class Worker(NamedTuple):
-    """A member, as the assignor sees it. running, keeping: tasks that it runs, and those whose state it keeps. offsets: how
-    far the state of tasks is that it has on its disk."""
+    """A member's input to the assignor: its current tasks, and the changelog offsets of the state on its disk."""
 
     process_id: str
     running: Collection[Task] = ()
@@ -27,36 +26,38 @@ class Worker(NamedTuple):
 
 
 def assign(
-    workers: Mapping[str, Worker], sizes: Mapping[str, int], stateful: Collection[str], standbys: int
+    specs: Mapping[str, Worker], sizes: Mapping[str, int], stateful: Collection[str], standbys: int
 ) -> dict[str, Tasks]:
-    """The tasks of each member. sizes: how many tasks each subtopology has. stateful: those that keep something."""
-    if not workers:
+    """Return each member's tasks. `sizes` has the task count of each subtopology, and `stateful` those with changelogs."""
+    if not specs:
         return {}
     tasks = [(name, partition) for name in sorted(sizes) for partition in range(sizes[name])]
-    keeping = [task for task in tasks if task[0] in stateful] if standbys else []
-    sharing = Sharing(workers, len(tasks), len(tasks) + standbys * len(keeping))
-    share_active(sharing, tasks)
-    if keeping:
-        share_standbys(sharing, keeping, standbys)
+    stateful_tasks = [task for task in tasks if task[0] in stateful] if standbys else []
+    builder = Sharing(specs, len(tasks), len(tasks) + standbys * len(stateful_tasks))
+    share_active(builder, tasks)
+    if stateful_tasks:
+        share_standbys(builder, stateful_tasks, standbys)
     return {
         member_id: Tasks(
-            frozenset(sharing.active.get(member_id, NO_TASKS)),
-            frozenset(sharing.standby.get(member_id, NO_TASKS)),
+            frozenset(builder.active.get(member_id, NO_TASKS)),
+            frozenset(builder.standby.get(member_id, NO_TASKS)),
         )
-        for member_id in workers
+        for member_id in specs
     }
 
 
 class Quota:
-    """How many tasks a member may have: its part of all of them, rounded up. As soon as one has that many, the others share
-    the rest, so that the numbers differ by one at most."""
+    """The maximum number of tasks per member: the average, rounded up.
+
+    When a member reaches it, the quota is recomputed for the rest, so that the counts differ by at most one.
+    """
 
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks, self._members = tasks, members
         self.each = -(-tasks // members)
 
     def note(self, count: int) -> None:
-        """A member has so many now."""
+        """Record a member's new task count."""
         if count == self.each and self._members:
             self._members -= 1
             self._tasks -= count
@@ -64,19 +65,19 @@ class Quota:
 
 
 class Sharing:
-    """counts: tasks of each member. has: tasks that a process has, in whatever way."""
+    """A task assignment in progress. `counts` is keyed by member, and `process_tasks` has the tasks in any role."""
 
-    def __init__(self, workers: Mapping[str, Worker], active: int, total: int) -> None:
-        self.workers = workers
+    def __init__(self, specs: Mapping[str, Worker], active: int, total: int) -> None:
+        self.specs = specs
         self.active: dict[str, set[Task]] = {}
         self.standby: dict[str, set[Task]] = {}
-        self.counts = dict.fromkeys(workers, 0)
-        self.active_quota, self.total_quota = Quota(active, len(workers)), Quota(total, len(workers))
+        self.counts = dict.fromkeys(specs, 0)
+        self.active_quota, self.total_quota = Quota(active, len(specs)), Quota(total, len(specs))
         self.has: dict[str, set[Task]] = {}
-        self.members: dict[str, list[str]] = {}  # of each process
-        for member_id, worker in workers.items():
-            self.members.setdefault(worker.process_id, []).append(member_id)
-            self.has[worker.process_id] = set()
+        self.members: dict[str, list[str]] = {}  # Keyed by process ID.
+        for member_id, spec in specs.items():
+            self.members.setdefault(spec.process_id, []).append(member_id)
+            self.has[spec.process_id] = set()
         self.by_load = {
             process_id: [(0, number, member_id) for number, member_id in enumerate(members)]
             for process_id, members in self.members.items()
@@ -88,14 +89,14 @@ class Sharing:
 
     def give(self, member_id: str, task: Task, is_active: bool) -> None:
         (self.active if is_active else self.standby).setdefault(member_id, set()).add(task)
-        self.has[self.workers[member_id].process_id].add(task)
+        self.has[self.specs[member_id].process_id].add(task)
         count = self.counts[member_id] = self.counts[member_id] + 1
         if is_active:
             self.active_quota.note(count)
         self.total_quota.note(count)
 
     def least_loaded(self, process_id: str) -> str:
-        """Of its members. What the heap says of a member may be old: it has got more since."""
+        """Return the least loaded member of the process. Stale heap entries are refreshed on the way."""
         heap = self.by_load[process_id]
         while True:
             count, number, member_id = heap[0]
@@ -104,89 +105,95 @@ class Sharing:
             heapq.heapreplace(heap, (self.counts[member_id], number, member_id))
 
 
-def share_active(sharing: Sharing, tasks: Iterable[Task]) -> None:
-    runs = {task: member_id for member_id, worker in sharing.workers.items() for task in worker.running}
-    keeps = keepers(sharing.workers)
-    left = sorted(tasks, key=lambda task: (task[1], task[0]))
-    for before in (runs.get, lambda task: least_busy(sharing, keeps.get(task, ()))):
+def share_active(builder: Sharing, tasks: Iterable[Task]) -> None:
+    previous_active = {task: member_id for member_id, spec in builder.specs.items() for task in spec.running}
+    previous_standby = keepers(builder.specs)
+    remaining = sorted(tasks, key=lambda task: (task[1], task[0]))
+    for previous_owner in (
+        previous_active.get,
+        lambda task: least_busy(builder, previous_standby.get(task, ())),
+    ):
         others = []
-        for task in left:
-            member_id = before(task)
-            if member_id is not None and sharing.counts[member_id] < sharing.active_quota.each:
-                sharing.give(member_id, task, True)
+        for task in remaining:
+            member_id = previous_owner(task)
+            if member_id is not None and builder.counts[member_id] < builder.active_quota.each:
+                builder.give(member_id, task, True)
             else:
                 others.append(task)
-        left = others
-    processes = [(sharing.load(process_id), process_id) for process_id in sharing.members]
+        remaining = others
+    processes = [(builder.load(process_id), process_id) for process_id in builder.members]
     heapq.heapify(processes)
-    for task in sorted(left):
+    for task in sorted(remaining):
         _, process_id = processes[0]
-        sharing.give(sharing.least_loaded(process_id), task, True)
-        heapq.heapreplace(processes, (sharing.load(process_id), process_id))
+        builder.give(builder.least_loaded(process_id), task, True)
+        heapq.heapreplace(processes, (builder.load(process_id), process_id))
 
 
-def keepers(workers: Mapping[str, Worker]) -> dict[Task, list[str]]:
-    """Members that have the state of a task: first those that keep it now, and of these those that are farthest."""
-    found: dict[Task, list[tuple[bool, int, str]]] = {}
-    for member_id, worker in workers.items():
-        for task in worker.keeping:
-            found.setdefault(task, []).append((False, -worker.offsets.get(task, 0), member_id))
-        for task, offset in worker.offsets.items():
-            if task not in worker.keeping:
-                found.setdefault(task, []).append((True, -offset, member_id))
-    return {task: [member_id for *_, member_id in sorted(each)] for task, each in found.items()}
+def keepers(specs: Mapping[str, Worker]) -> dict[Task, list[str]]:
+    """Return the members that have each task's state: standbys first, and then by descending offset."""
+    candidates: dict[Task, list[tuple[bool, int, str]]] = {}
+    for member_id, spec in specs.items():
+        for task in spec.keeping:
+            candidates.setdefault(task, []).append((False, -spec.offsets.get(task, 0), member_id))
+        for task, offset in spec.offsets.items():
+            if task not in spec.keeping:
+                candidates.setdefault(task, []).append((True, -offset, member_id))
+    return {task: [member_id for *_, member_id in sorted(each)] for task, each in candidates.items()}
 
 
-def least_busy(sharing: Sharing, members: Iterable[str], without: Task | None = None) -> str | None:
-    """The first one, unless another has less to do, and its process, too. without: not where that task is."""
+def least_busy(builder: Sharing, members: Iterable[str], without: Task | None = None) -> str | None:
+    """Return the first member, unless a later one has both fewer tasks and a less loaded process.
+
+    Processes that already have the task `without` are skipped.
+    """
     best = None
-    least: tuple[float, int] = (0, 0)
+    best_load: tuple[float, int] = (0, 0)
     for member_id in members:
-        process_id = sharing.workers[member_id].process_id
-        if without is not None and without in sharing.has[process_id]:
+        process_id = builder.specs[member_id].process_id
+        if without is not None and without in builder.has[process_id]:
             continue
-        busy = sharing.load(process_id), sharing.counts[member_id]
-        if best is None or (busy[0] < least[0] and busy[1] < least[1]):
-            best, least = member_id, busy
+        load_now = builder.load(process_id), builder.counts[member_id]
+        if best is None or (load_now[0] < best_load[0] and load_now[1] < best_load[1]):
+            best, best_load = member_id, load_now
     return best
 
 
-def share_standbys(sharing: Sharing, tasks: Iterable[Task], standbys: int) -> None:
-    runs = {task: member_id for member_id, worker in sharing.workers.items() for task in worker.running}
-    keeps = keepers(sharing.workers)
-    left: list[tuple[Task, int]] = []
+def share_standbys(builder: Sharing, tasks: Iterable[Task], standbys: int) -> None:
+    previous_active = {task: member_id for member_id, spec in builder.specs.items() for task in spec.running}
+    previous_standby = keepers(builder.specs)
+    remaining: list[tuple[Task, int]] = []
     for task in sorted(tasks, key=lambda task: (task[1], task[0]), reverse=True):
         for number in range(standbys):
-            member_id = runs.get(task)  # which may not run it any more
-            if member_id is None or not may_keep(sharing, member_id, task):
-                member_id = least_busy(sharing, keeps.get(task, ()), task)
-            if member_id is None or not may_keep(sharing, member_id, task):
-                left.append((task, standbys - number))
+            member_id = previous_active.get(task)  # The previous owner, if the active task has moved.
+            if member_id is None or not may_keep(builder, member_id, task):
+                member_id = least_busy(builder, previous_standby.get(task, ()), task)
+            if member_id is None or not may_keep(builder, member_id, task):
+                remaining.append((task, standbys - number))
                 break
-            sharing.give(member_id, task, False)
-    processes = [(sharing.load(process_id), process_id) for process_id in sharing.members]
+            builder.give(member_id, task, False)
+    processes = [(builder.load(process_id), process_id) for process_id in builder.members]
     heapq.heapify(processes)
-    for task, count in sorted(left, reverse=True):
+    for task, count in sorted(remaining, reverse=True):
         for _ in range(count):
-            if not keep_anywhere(sharing, processes, task):
-                break  # there are too few processes
+            if not keep_anywhere(builder, processes, task):
+                break  # There are too few processes.
 
 
-def may_keep(sharing: Sharing, member_id: str, task: Task) -> bool:
-    process_id = sharing.workers[member_id].process_id
-    return task not in sharing.has[process_id] and sharing.counts[member_id] < sharing.total_quota.each
+def may_keep(builder: Sharing, member_id: str, task: Task) -> bool:
+    process_id = builder.specs[member_id].process_id
+    return task not in builder.has[process_id] and builder.counts[member_id] < builder.total_quota.each
 
 
-def keep_anywhere(sharing: Sharing, processes: list[tuple[float, str]], task: Task) -> bool:
-    """In the process with the least to do that has not got the task. False: there is none."""
-    passed: list[tuple[float, str]] = []
-    while processes and task in sharing.has[processes[0][1]]:
-        passed.append(heapq.heappop(processes))
+def keep_anywhere(builder: Sharing, processes: list[tuple[float, str]], task: Task) -> bool:
+    """Assign a standby to the least loaded process that lacks the task. Return False if there is none."""
+    skipped: list[tuple[float, str]] = []
+    while processes and task in builder.has[processes[0][1]]:
+        skipped.append(heapq.heappop(processes))
     is_found = bool(processes)
     if is_found:
         process_id = processes[0][1]
-        sharing.give(sharing.least_loaded(process_id), task, False)
-        heapq.heapreplace(processes, (sharing.load(process_id), process_id))
-    for each in passed:
+        builder.give(builder.least_loaded(process_id), task, False)
+        heapq.heapreplace(processes, (builder.load(process_id), process_id))
+    for each in skipped:
         heapq.heappush(processes, each)
     return is_found

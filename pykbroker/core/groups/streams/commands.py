@@ -1,7 +1,4 @@
-"""What a group coordinator is asked about streams groups (KIP-1071), and what it answers: plain values.
-
-See core/groups/commands.py.
-"""
+"""Commands and results of streams groups (KIP-1071). See core/groups/commands.py."""
 
 from __future__ import annotations
 
@@ -21,11 +18,13 @@ TaskOffsets = Mapping[Task, int]
 
 
 class StreamsHeartbeat(NamedTuple):
-    """StreamsGroupHeartbeat. epoch: 0 to join, -1 to leave, -2 for a static member that will be back.
+    """A StreamsGroupHeartbeat request. None, or a timeout of -1, means that a field is unchanged.
 
-    None, and a timeout of -1, is for what has not changed. owned: the tasks that it has. offsets, end_offsets: how far the
-    state is that it keeps, and its end. endpoint_epoch: of the table of endpoints that it knows. is_v1: it can be told of
-    missing tags, and asked for the description of its topology.
+    Attributes:
+        epoch: The member epoch, or 0 to join, -1 to leave, and -2 for a static member that will return.
+        offsets, end_offsets: The changelog position and end offset of each task's local state.
+        endpoint_epoch: The epoch of the endpoint information that the member has.
+        is_v1: The response may report missing client tags and request a topology description.
     """
 
     group_id: str
@@ -51,7 +50,7 @@ class StreamsHeartbeat(NamedTuple):
 
 
 class EndpointPartitions(NamedTuple):
-    """What can be asked for at an endpoint: partitions by the topics that tasks there read."""
+    """The partitions, by topic, whose state can be queried at an endpoint."""
 
     endpoint: Endpoint
     active: Mapping[str, list[int]]
@@ -59,8 +58,11 @@ class EndpointPartitions(NamedTuple):
 
 
 class StreamsHeartbeatResult(NamedTuple):
-    """tasks: None if they have not changed. endpoints: None if the member knows them. missing: internal topics to make.
-    is_to_describe: the member is to tell what its topology looks like.
+    """A StreamsGroupHeartbeat response. `tasks` and `endpoints` are None if unchanged.
+
+    Attributes:
+        missing: The internal topics that the handler must create.
+        needs_description: The member should send its topology description.
     """
 
     error: ErrorCode = ErrorCode.NONE
@@ -79,8 +81,7 @@ class StreamsHeartbeatResult(NamedTuple):
 
 
 class TopologyDescribed(NamedTuple):
-    """StreamsGroupTopologyDescriptionUpdate: what a member tells people of the topology of that epoch. Of the answer only
-    the error counts."""
+    """A StreamsGroupTopologyDescriptionUpdate request for a topology epoch. The response uses only the result's error."""
 
     group_id: str
     member_id: str
@@ -91,7 +92,7 @@ class TopologyDescribed(NamedTuple):
 
 
 class DescribeStreamsGroup(NamedTuple):
-    """StreamsGroupDescribe. The result is None for an unknown group, and for one of another type."""
+    """A StreamsGroupDescribe request for one group. The result is None unless it is a streams group."""
 
     group_id: str
 
@@ -113,7 +114,7 @@ class DescribedInstance(NamedTuple):
 
 
 class StreamsGroupDescription(NamedTuple):
-    """partitions: of internal topics, once they are known. description: what a member has told of the topology."""
+    """A group in a StreamsGroupDescribe response. `partitions` has the sizes of the internal topics, once known."""
 
     state: str
     epoch: int
@@ -125,18 +126,18 @@ class StreamsGroupDescription(NamedTuple):
     description: TopologyDescription | None
 
     def topics(self) -> Iterable[str]:
-        """All that the group has to do with."""
+        """Yield every topic that the topology reads or writes."""
         for each in () if self.topology is None else self.topology.subtopologies:
             yield from each.read_topics()
             yield from each.repartition_sinks
             yield from (topic.name for topic in each.changelogs)
 
 
-# --- what timers bring back -------------------------------------------------------------------------------------------
+# --- timer commands ---------------------------------------------------------------------------------------------------
 
 
 class FirstAssignmentDue(NamedTuple):
-    """The time for more first members is over (group.streams.initial.rebalance.delay.ms)."""
+    """The initial rebalance delay (`group.streams.initial.rebalance.delay.ms`) has elapsed."""
 
     group_id: str
 

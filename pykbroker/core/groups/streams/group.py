@@ -1,4 +1,4 @@
-"""A streams group (KIP-1071) as it stands: its topology, and the tasks that members have and are to have."""
+"""The state of a streams group (KIP-1071). Kafka counterpart: StreamsGroup."""
 
 from __future__ import annotations
 
@@ -31,11 +31,16 @@ StreamsThread = GroupReader[Instance, CurrentTasks]
 
 
 class Volatile(NamedTuple):
-    """What ends with the process. image: the cluster that the group's epoch takes account of. configured: the topology
-    beside its topics, whose hash is topics_hash. shut_down_by: the member that wants the whole application to end.
-    endpoint_epoch: grows when what can be asked for at endpoints changes. offsets, end_offsets: what members tell of the
-    state that they keep. is_delayed: the first assignment waits for more members. description: of the topology, as a member
-    has told it; ask_again_ms: from when on another one may be asked for it.
+    """The state of a streams group that is not stored.
+
+    Attributes:
+        image: The metadata image that the group epoch reflects.
+        topics_hash: The metadata hash for which `configured` was computed.
+        shut_down_by: The member that requested the shutdown of the application.
+        endpoint_epoch: Incremented when an endpoint or its partitions change.
+        offsets, end_offsets: The task offsets that each member has reported.
+        is_delayed: The initial rebalance delay is running.
+        next_description_request_ms: When the topology description may be requested again.
     """
 
     image: ClusterImage | None = None
@@ -51,7 +56,7 @@ class Volatile(NamedTuple):
 
 
 class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
-    """readers: topic -> subtopology that reads it. holders: members that have a task in any way, or are to give it back."""
+    """A streams group. `task_owners` has the members with a task in any role, including pending revocation."""
 
     group_type = STREAMS
     first_epoch = StreamsGroupEpoch(1)
@@ -86,7 +91,7 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
         for task in after - before:
             self.holders[task] = self.holders.get(task, frozenset()) | {member_id}
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     @property
     def state(self) -> GroupState:
@@ -109,34 +114,33 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
     # --- offsets -----------------------------------------------------------------------------------------------------
 
     def commit_error(self, _turn: Turn, command: CommitOffsets, _image: ClusterImage) -> ErrorCode:
-        """Kafka: StreamsGroup.validateOffsetCommit."""
         epoch, member_id = command.generation, command.member_id
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
         if command.producer is not None and epoch == -1 and not member_id and command.instance_id is None:
-            return ErrorCode.NONE  # a producer that does not say whose offsets these are
+            return ErrorCode.NONE  # A transactional commit need not identify a member.
         member = self.members.get(member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         if command.producer is None and not command.knows_epochs:
             return ErrorCode.UNSUPPORTED_VERSION
         current = member.current
-        if epoch == current.epoch or (epoch < current.epoch and self._has_run(current, command)):
+        if epoch == current.epoch or (
+            epoch < current.epoch and self._has_owned_since_epoch(current, command)
+        ):
             return ErrorCode.NONE
         return ErrorCode.STALE_MEMBER_EPOCH
 
-    def _has_run(self, current: CurrentTasks, command: CommitOffsets) -> bool:
-        """Whether a member that has not heard of its new epoch has run the tasks of those partitions all the time since
-        (KIP-1251)."""
-        for asked in command.offsets:
-            task = self.readers.get(asked.topic, ""), asked.partition
+    def _has_owned_since_epoch(self, current: CurrentTasks, command: CommitOffsets) -> bool:
+        """Return whether the member has run the tasks of all committed partitions since its stale epoch (KIP-1251)."""
+        for offset in command.offsets:
+            task = self.readers.get(offset.topic, ""), offset.partition
             since = current.assigned.active.get(task, current.revoking.active.get(task))
             if since is None or since > command.generation:
                 return False
         return True
 
     def fetch_error(self, command: CheckMember) -> ErrorCode:
-        """Kafka: StreamsGroup.validateOffsetFetch."""
         member = self.members.get(command.member_id)
         if member is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -144,7 +148,7 @@ class StreamsGroup(MemberGroup[Instance, Tasks, CurrentTasks]):
 
 
 def held_tasks(current: CurrentTasks) -> set[Task]:
-    """All that a member has, also what it is to give back."""
+    """Return the tasks that are assigned or pending revocation, in any role."""
     return set().union(*current.assigned, *current.revoking)
 
 

@@ -1,6 +1,6 @@
-"""StreamsGroupHeartbeat (KIP-1071): a member joins, lives, gets tasks and gives them back, and leaves.
+"""StreamsGroupHeartbeat (KIP-1071): joining, reconciliation and leaving.
 
-Kafka: GroupMetadataManager.streamsGroupHeartbeat, streamsGroupLeave.
+Kafka counterparts: GroupMetadataManager.streamsGroupHeartbeat and streamsGroupLeave.
 """
 
 from __future__ import annotations
@@ -23,34 +23,34 @@ TIME_TO_DESCRIBE_MS = 30_000
 
 
 def check_request(command: StreamsHeartbeat) -> None:
-    """What is wrong in itself. Raises: ApiError INVALID_REQUEST, STREAMS_INVALID_TOPOLOGY."""
+    """Raise INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY if the request is invalid regardless of the group's state."""
     topology, owned = command.topology, command.owned
     problem = None
     if topology is not None and any(each.patterns for each in topology.subtopologies):
-        problem = "regular expressions for source topics are not served, as in Kafka 4.4"
+        problem = "regular expressions for source topics are not supported, as in Kafka 4.4"
     for name, text in (
-        ("member id", command.member_id),
-        ("group id", command.group_id),
-        ("instance id", command.instance_id),
-        ("rack id", command.rack_id),
+        ("member ID", command.member_id),
+        ("group ID", command.group_id),
+        ("instance ID", command.instance_id),
+        ("rack ID", command.rack_id),
     ):
         if problem is None and text is not None and not text.strip():
             problem = f"the {name} is empty"
     if problem is not None:
         pass
     elif command.epoch < LEFT_FOR_A_WHILE:
-        problem = f"there is no member epoch {command.epoch}"
+        problem = f"invalid member epoch {command.epoch}"
     elif command.epoch == LEFT_FOR_A_WHILE and command.instance_id is None:
-        problem = "only a static member can leave for a while, and this one has no instance id"
+        problem = "member epoch -2 is for static members and requires an instance ID"
     elif command.epoch != JOINS:
         if topology is not None:
-            problem = "only who joins can say what the topology is"
+            problem = "only a joining member may provide a topology"
     elif command.rebalance_timeout_ms == -1:
-        problem = "who joins has to say its rebalance timeout"
+        problem = "a joining member must provide its rebalance timeout"
     elif owned is None or any(owned):
-        problem = "who joins has to say that it has no tasks"
+        problem = "a joining member must provide empty lists of owned tasks"
     elif topology is None:
-        problem = "who joins has to say what the topology is"
+        problem = "a joining member must provide the topology"
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
     for each in () if topology is None else topology.subtopologies:
@@ -58,15 +58,18 @@ def check_request(command: StreamsHeartbeat) -> None:
             if changelog.partitions:
                 raise ApiError(
                     ErrorCode.STREAMS_INVALID_TOPOLOGY,
-                    f"the changelog topic {changelog.name} has {changelog.partitions} partitions, which the broker decides",
+                    f"changelog topic {changelog.name} specifies {changelog.partitions} partitions;"
+                    " it must specify 0, because the broker derives the count",
                 )
 
 
 def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult:
-    """Of a member that joins or stays. Raises: ApiError, Later."""
-    told = (0 if command.topology is None else command.topology.size) + sum(map(len, command.owned or ()))
-    draft.looks_at(told)
-    member_id, joins = command.member_id, command.epoch == JOINS
+    """Handle the heartbeat of a joining or existing member."""
+    request_size = (0 if command.topology is None else command.topology.size) + sum(
+        map(len, command.owned or ())
+    )
+    draft.looks_at(request_size)
+    member_id, is_joining = command.member_id, command.epoch == JOINS
     was_empty = not draft.group.members
     member = draft.admit(member_id, command.epoch, command.instance_id, command.owned)
     old, before = member or (Instance(), CurrentTasks())
@@ -95,7 +98,7 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
     remember(draft, command, configured)
     if new.endpoint != old.endpoint or (has_other_tasks and new.endpoint is not None):
         draft.note(endpoint_epoch=draft.volatile.endpoint_epoch + 1)
-    is_to_describe = command.is_v1 and new.topology_epoch == topology.epoch and asks_for_description(draft)
+    needs_description = command.is_v1 and new.topology_epoch == topology.epoch and asks_for_description(draft)
     volatile = draft.volatile
     endpoints = None
     if volatile.endpoint_epoch != command.endpoint_epoch:
@@ -111,12 +114,12 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
                 " the entire application.",
             )
         )
-    lacking = sorted(set(settings.rack_tags).difference(key for key, _ in new.tags))
-    if lacking and command.is_v1:
+    missing_tags = sorted(set(settings.rack_tags).difference(key for key, _ in new.tags))
+    if missing_tags and command.is_v1:
         statuses.append(
             Status(
                 StatusCode.MISSING_CLIENT_TAGS,
-                f"The client lacks tags by which standby tasks are spread: {', '.join(lacking)}. Set client.tag.<name>.",
+                f"Missing client tags for rack-aware standby assignment: {', '.join(missing_tags)}. Set client.tag.<name>.",
             )
         )
     return StreamsHeartbeatResult(
@@ -126,16 +129,16 @@ def heartbeat(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult
         task_offset_interval_ms=settings.offset_interval_ms,
         acceptable_recovery_lag=settings.recovery_lag,
         statuses=tuple(statuses),
-        tasks=current.assigned if joins or has_other_tasks else None,
+        tasks=current.assigned if is_joining or has_other_tasks else None,
         endpoint_epoch=volatile.endpoint_epoch,
         endpoints=endpoints,
         missing=configured.missing,
-        is_to_describe=is_to_describe,
+        is_to_describe=needs_description,
     )
 
 
 def asks_for_description(draft: Draft) -> bool:
-    """One member at a time is asked what the topology looks like, if anybody keeps that."""
+    """Return whether to request the topology description from this member. Only one member is asked at a time."""
     volatile, now_ms = draft.volatile, draft.now_ms
     if (
         not draft.rules.keeps_descriptions
@@ -148,7 +151,7 @@ def asks_for_description(draft: Draft) -> bool:
 
 
 def updated(old: Instance, command: StreamsHeartbeat) -> Instance:
-    """What the member says now, and what it said before of the rest."""
+    """Merge the fields of a heartbeat into the member's metadata."""
     topology = command.topology
     keeps_endpoint = command.endpoint is None and command.epoch != JOINS
     return Instance(
@@ -165,8 +168,10 @@ def updated(old: Instance, command: StreamsHeartbeat) -> Instance:
 
 
 def changes_tasks(old: Instance, new: Instance) -> bool:
-    """Whether tasks are shared out anew, since a member says something else of itself. Of a static member, which may come
-    back from elsewhere, only some of it matters."""
+    """Return whether a metadata change requires a new assignment.
+
+    A static member may restart on another host, so only some of its fields count.
+    """
     if new.instance_id is None:
         return new != old
     return (old.topology_epoch, old.rack_id, old.tags, old.process_id) != (
@@ -178,23 +183,23 @@ def changes_tasks(old: Instance, new: Instance) -> bool:
 
 
 def remember(draft: Draft, command: StreamsHeartbeat, configured: Configured) -> None:
-    """What a member tells and nobody stores. Tasks that do not exist are nobody's concern."""
+    """Record the shutdown request and the task offsets, which are not stored. Unknown tasks are ignored."""
     member_id = command.member_id
     if command.shuts_down:
         shut_down(draft, member_id)
     for field in ("offsets", "end_offsets"):
-        told: TaskOffsets | None = getattr(command, field)
-        if told is not None:
+        reported: TaskOffsets | None = getattr(command, field)
+        if reported is not None:
             known = {
                 task: offset
-                for task, offset in told.items()
+                for task, offset in reported.items()
                 if 0 <= task[1] < configured.tasks.get(task[0], 0)
             }
             draft.note(**{field: {**getattr(draft.volatile, field), member_id: known}})
 
 
 def shut_down(draft: Draft, member_id: str) -> None:
-    """All members are told to end. The first that asks for it is named."""
+    """Tell all members to shut down. The status names the first member that requested it."""
     draft.note(shut_down_by=draft.volatile.shut_down_by or member_id)
 
 
@@ -202,15 +207,17 @@ def shut_down(draft: Draft, member_id: str) -> None:
 
 
 def check_tasks(configured: Configured, owned: Tasks | None) -> None:
-    """Raises: ApiError INVALID_REQUEST if a member says that it has a task that does not exist."""
+    """Raise INVALID_REQUEST if the member reports a task that is not in the topology."""
     for tasks in owned or ():
         for subtopology, partition in tasks:
             if not 0 <= partition < configured.tasks.get(subtopology, 0):
-                raise ApiError(ErrorCode.INVALID_REQUEST, f"there is no task {subtopology}-{partition}")
+                raise ApiError(
+                    ErrorCode.INVALID_REQUEST, f"task {subtopology}-{partition} is not in the topology"
+                )
 
 
 def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks:
-    """One step towards the target, if the member is not there."""
+    """Move the member one step towards its target, and return its tasks."""
     group = draft.group
     before = group.members[member_id].current
     if before.epoch != group.target_epoch.epoch:
@@ -219,8 +226,8 @@ def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks
     if current != before:
         draft.write(CURRENT, current, member_id)
         if current.state is MemberState.UNREVOKED:
-            within_ms = group.members[member_id].metadata.rebalance_timeout_ms
-            draft.expect(REVOCATION, member_id, within_ms, current.epoch)
+            timeout_ms = group.members[member_id].metadata.rebalance_timeout_ms
+            draft.expect(REVOCATION, member_id, timeout_ms, current.epoch)
         else:
             draft.has_done(REVOCATION, member_id)
     return current
@@ -230,7 +237,6 @@ def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks
 
 
 def leave(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult:
-    """Raises: ApiError."""
     member_id = command.member_id
     member = draft.identified(member_id, command.instance_id)
     if command.shuts_down:
@@ -244,7 +250,7 @@ def leave(draft: Draft, command: StreamsHeartbeat) -> StreamsHeartbeatResult:
 
 
 def fence(draft: Draft, member_id: str) -> None:
-    """The member is out. The others get its tasks with the next target assignment."""
+    """Remove the member. The next target assignment redistributes its tasks."""
     draft.remove(member_id)
     for field in ("offsets", "end_offsets"):
         known: Mapping[str, TaskOffsets] = getattr(draft.volatile, field)

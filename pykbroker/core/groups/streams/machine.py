@@ -1,9 +1,9 @@
-"""Streams groups (KIP-1071), whose members run the tasks of an application of Kafka Streams.
+"""Streams groups (KIP-1071), whose members run the tasks of a Kafka Streams application.
 
-heartbeat.py  StreamsGroupHeartbeat                topology.py   what an application is made of
-target.py     epochs, target assignments           endpoints.py  where its state can be asked for
-assignor.py   who is to have which task            group.py      a group as it stands
-reconcile.py  how members get there                records.py    what is stored
+heartbeat.py  StreamsGroupHeartbeat            topology.py   topologies and internal topics
+target.py     group epoch, target assignment   endpoints.py  interactive query endpoints
+assignor.py   the sticky assignor              group.py      the state of a group
+reconcile.py  reconciliation                   records.py    stored records
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ class StreamsGroups(DecidedGroups):
             draft.note(is_delayed=False)
             if draft.group.members and draft.volatile.configured is not None:
                 renew_target(draft, draft.volatile.configured, was_empty=False)
-        elif (late := draft.late_member(command)) is not None:
-            fence(draft, late)
+        elif (expired_id := draft.late_member(command)) is not None:
+            fence(draft, expired_id)
         return None
 
     def refused(self, _command: Any, error: ApiError) -> StreamsHeartbeatResult:
@@ -86,11 +86,11 @@ class StreamsGroups(DecidedGroups):
 
 
 def take_description(draft: Draft, command: TopologyDescribed) -> StreamsHeartbeatResult:
-    """Raises: ApiError UNKNOWN_MEMBER_ID, INVALID_REQUEST."""
+    """Keep a member's topology description in memory (KIP-1331)."""
     draft.identified(command.member_id, None)
     topology = draft.group.topology
     if topology is None or command.epoch != topology.epoch:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"the group has no topology of epoch {command.epoch}")
+        raise ApiError(ErrorCode.INVALID_REQUEST, f"{command.epoch} is not the group's topology epoch")
     draft.note(description=command.description)
     return StreamsHeartbeatResult()
 

@@ -1,11 +1,12 @@
-"""How a member gets from the tasks that it has to those that it is to have (KIP-1071; Kafka: CurrentAssignmentBuilder).
+"""Reconciles a member's tasks with its target (KIP-1071). Kafka counterpart: streams.CurrentAssignmentBuilder.
 
-    Stable       a new target: what is no longer in it has to be given back
-    Unrevoked    until the member says that it no longer has them; it stays in its epoch
-    Unreleased   it is in the new epoch, and gets the rest when the others have given that back
+    STABLE       When the target changes, the member must revoke the tasks that are no longer in it.
+    UNREVOKED    The member stays in its epoch until it reports that it no longer owns them.
+    UNRELEASED   The member is in the new epoch, and receives the rest once the other members have revoked it.
 
-A task runs in one place at a time, and one process has its state once, in whatever way: two of its threads must not open the
-same store. A member that keeps a task's state and is to run it goes on keeping it until it can.
+An active task has one owner at a time. A process has a task in at most one role, because two of its threads must not
+open the same state store. A standby or warm-up task that is to become active keeps its role until the active task is
+free.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 Owned = Tasks | None
-"""What a member says that it has; None: it did not say."""
+"""The tasks that a member reports as owned, or None if the heartbeat omits them."""
 
 
 def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTasks:
-    """What the member has after this heartbeat. Raises: ApiError FENCED_MEMBER_EPOCH."""
+    """Return the member's tasks after this heartbeat. Raise FENCED_MEMBER_EPOCH if it has tasks in an unknown state."""
     current = group.members[member_id].current
     target_epoch = group.target_epoch.epoch
     epoch = current.epoch
@@ -37,11 +38,12 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
     elif current.state is MemberState.UNKNOWN:
         if owned is None or any(owned):
             raise ApiError(
-                ErrorCode.FENCED_MEMBER_EPOCH, "the member has to give up all its tasks, and join again"
+                ErrorCode.FENCED_MEMBER_EPOCH,
+                "the member is in an unknown state; it must abandon its tasks and rejoin",
             )
         epoch = target_epoch
-    wanted = group.target(member_id)
-    step = first_step(Holders(group, member_id), current.assigned, wanted)
+    target = group.target(member_id)
+    step = first_step(Holders(group, member_id), current.assigned, target)
     if not step.revoking.are_none and still_has(owned, step.revoking):
         return CurrentTasks(epoch, current.epoch, MemberState.UNREVOKED, step.kept, step.revoking)
     kept, free = step.kept, step.free
@@ -55,8 +57,13 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
 
 
 class Step(NamedTuple):
-    """kept: what it goes on with, in whatever way. free: what it can have as soon as it has given back `revoking`.
-    has_to_wait: for others."""
+    """The difference between a member's tasks and its target.
+
+    Attributes:
+        kept: The tasks that the member keeps, possibly in another role.
+        free: The tasks that it receives once it has revoked `revoking`.
+        has_unreleased: Other members still block some of its target.
+    """
 
     kept: HeldTasks
     revoking: HeldTasks
@@ -64,73 +71,73 @@ class Step(NamedTuple):
     has_to_wait: bool
 
 
-def first_step(holders: Holders, has: HeldTasks, wanted: Tasks) -> Step:
-    active = wanted.active - has.active.keys()
-    standby = wanted.standby - has.standby
-    warmup = wanted.warmup - has.warmup
+def first_step(holders: Holders, assigned_now: HeldTasks, target: Tasks) -> Step:
+    active = target.active - assigned_now.active.keys()
+    standby = target.standby - assigned_now.standby
+    warmup = target.warmup - assigned_now.warmup
     free = Tasks(
-        frozenset(task for task in active if not holders.keep_from_running(task, has)),
-        frozenset(task for task in standby if not holders.keep_from_standby(task, has)),
-        frozenset(task for task in warmup if not holders.keep_from_warmup(task, has)),
+        frozenset(task for task in active if not holders.keep_from_running(task, assigned_now)),
+        frozenset(task for task in standby if not holders.keep_from_standby(task, assigned_now)),
+        frozenset(task for task in warmup if not holders.keep_from_warmup(task, assigned_now)),
     )
-    # The state stays where it is when a member only keeps it for another reason.
-    to_standby = free.standby & (has.warmup | has.active.keys())
-    to_warmup = free.warmup & has.standby
+    # A task whose role changes keeps its local state, so it is not revoked.
+    to_standby = free.standby & (assigned_now.warmup | assigned_now.active.keys())
+    to_warmup = free.warmup & assigned_now.standby
     kept = HeldTasks(
-        {task: since for task, since in has.active.items() if task in wanted.active},
-        has.standby & (wanted.standby | wanted.active) | to_standby,
-        has.warmup & (wanted.warmup | wanted.active) | to_warmup,
+        {task: since for task, since in assigned_now.active.items() if task in target.active},
+        assigned_now.standby & (target.standby | target.active) | to_standby,
+        assigned_now.warmup & (target.warmup | target.active) | to_warmup,
     )
     revoking = HeldTasks(
-        {task: since for task, since in has.active.items() if task not in wanted.active},
-        has.standby - kept.standby - to_warmup,
-        has.warmup - kept.warmup - to_standby,
+        {task: since for task, since in assigned_now.active.items() if task not in target.active},
+        assigned_now.standby - kept.standby - to_warmup,
+        assigned_now.warmup - kept.warmup - to_standby,
     )
     return Step(kept, revoking, free, sum(map(len, free)) < len(active) + len(standby) + len(warmup))
 
 
 class Holders:
-    """Who has a task now, as far as it matters to one member."""
+    """Checks whether the current owners of a task block its assignment to one member."""
 
     def __init__(self, group: StreamsGroup, member_id: str) -> None:
         self._group = group
         self._process_id = group.members[member_id].metadata.process_id
 
-    def keep_from_running(self, task: Task, has: HeldTasks) -> bool:
+    def keep_from_running(self, task: Task, assigned_now: HeldTasks) -> bool:
         return (
-            self._anybody(task, 0, is_here=False)
-            or (task not in has.standby and self._anybody(task, 1))
-            or (task not in has.warmup and self._anybody(task, 2))
+            self._is_owned(task, 0, same_process=False)
+            or (task not in assigned_now.standby and self._is_owned(task, 1))
+            or (task not in assigned_now.warmup and self._is_owned(task, 2))
         )
 
-    def keep_from_standby(self, task: Task, has: HeldTasks) -> bool:
+    def keep_from_standby(self, task: Task, assigned_now: HeldTasks) -> bool:
         return (
-            (task not in has.active and self._anybody(task, 0))
-            or self._anybody(task, 1)
-            or (task not in has.warmup and self._anybody(task, 2))
+            (task not in assigned_now.active and self._is_owned(task, 0))
+            or self._is_owned(task, 1)
+            or (task not in assigned_now.warmup and self._is_owned(task, 2))
         )
 
-    def keep_from_warmup(self, task: Task, has: HeldTasks) -> bool:
+    def keep_from_warmup(self, task: Task, assigned_now: HeldTasks) -> bool:
         return (
-            self._anybody(task, 0)
-            or (task not in has.standby and self._anybody(task, 1))
-            or self._anybody(task, 2)
+            self._is_owned(task, 0)
+            or (task not in assigned_now.standby and self._is_owned(task, 1))
+            or self._is_owned(task, 2)
         )
 
-    def _anybody(self, task: Task, way: int, is_here: bool = True) -> bool:
-        """way: in which a member has it, as a place in HeldTasks. is_here: in the member's own process."""
+    def _is_owned(self, task: Task, role: int, same_process: bool = True) -> bool:
+        """Return whether a member has the task in `role`, an index into `AssignedTasks`, by default in the same process."""
         for member_id in self._group.holders.get(task, ()):
             member = self._group.members[member_id]
-            if is_here and member.metadata.process_id != self._process_id:
+            if same_process and member.metadata.process_id != self._process_id:
                 continue
-            if task in member.current.assigned[way] or task in member.current.revoking[way]:
+            if task in member.current.assigned[role] or task in member.current.revoking[role]:
                 return True
         return False
 
 
 def still_has(owned: Owned, revoking: HeldTasks) -> bool:
-    """Whether the member may have some of it still."""
+    """Return whether the member may still own any of the tasks."""
     if owned is None:
         return True
-    ways: Iterable[tuple[Set[Task], Iterable[Task]]] = zip(owned, revoking, strict=True)
-    return any(not mine.isdisjoint(back) for mine, back in ways)
+    roles: Iterable[tuple[Set[Task], Iterable[Task]]] = zip(owned, revoking, strict=True)
+    return any(not reported.isdisjoint(revoked) for reported, revoked in roles)

@@ -1,6 +1,6 @@
-"""What is stored of streams groups (KIP-1071), and its form as Kafka's keys and values (wire/stored/streams_groups.py).
+"""The records of streams groups (KIP-1071) and their formats (wire/stored/streams_groups.py).
 
-Beside the parts that each type has, this is the topology of the application.
+In addition to the common parts, a streams group stores its topology.
 """
 
 from __future__ import annotations
@@ -15,25 +15,29 @@ from pykbroker.core.groups.streams.topology import CopartitionGroup, InternalTop
 from wire.stored import streams_groups as wire
 
 TOPOLOGY = "topology"
-NO_EPOCH = -1  # of a topology: none was found valid
-FIRST_STATE = 1  # from which Kafka counts the states of members
+NO_EPOCH = -1  # There is no such topology epoch yet.
+FIRST_STATE = 1  # Kafka numbers the member states of streams groups from 1.
 
 Task = tuple[str, int]
-"""Subtopology and partition."""
+"""A subtopology ID and a partition."""
 NO_TASKS: frozenset[Task] = frozenset()
 
 
 class Endpoint(NamedTuple):
-    """Where a member answers questions about its state (interactive queries)."""
+    """The address at which a member accepts interactive queries."""
 
     host: str
     port: int
 
 
 class StreamsGroupEpoch(NamedTuple):
-    """metadata_hash: of the topics that the topology needs, as they were at this epoch. valid_topology: epoch of the
-    topology whose topics were all there. settings: with which tasks were assigned last. stored_description,
-    failed_description: kept for a Kafka with a plugin that stores descriptions of topologies (KIP-1331).
+    """The group epoch, and the inputs whose change bumps it.
+
+    Attributes:
+        metadata_hash: The hash of the topics that the topology requires.
+        valid_topology: The epoch of the topology if all its topics are ready.
+        settings: The settings of the last assignment.
+        stored_description, failed_description: Preserved for Kafka's topology description plugin (KIP-1331).
     """
 
     epoch: int
@@ -45,7 +49,7 @@ class StreamsGroupEpoch(NamedTuple):
 
 
 class Instance(NamedTuple):
-    """What a member says of itself: it is one thread of an application's process. tags: sorted."""
+    """The metadata of a member, which is one stream thread of an application process. `tags` is sorted."""
 
     instance_id: str | None = None
     rack_id: str | None = None
@@ -59,9 +63,7 @@ class Instance(NamedTuple):
 
 
 class Tasks(NamedTuple):
-    """active: those that a member runs. standby: whose state it keeps, too. warmup: whose state it gets, to run them soon;
-    Kafka 4.4 has the field, and assigns none.
-    """
+    """Tasks by role. Kafka 4.4 has the field for warm-up tasks, but assigns none."""
 
     active: frozenset[Task] = NO_TASKS
     standby: frozenset[Task] = NO_TASKS
@@ -69,7 +71,7 @@ class Tasks(NamedTuple):
 
 
 class HeldTasks(NamedTuple):
-    """As Tasks. active: with the member epoch since which it runs each."""
+    """Like `Tasks`, but with the member epoch in which each active task was assigned."""
 
     active: Mapping[Task, int] = NOTHING
     standby: frozenset[Task] = NO_TASKS
@@ -81,8 +83,7 @@ class HeldTasks(NamedTuple):
 
 
 class CurrentTasks(NamedTuple):
-    """What a member has. previous_epoch: its answer may have been lost, so that this one is taken, too. revoking: tasks that
-    it has to give back."""
+    """A member's epoch and tasks. `revoking` has the tasks that are pending revocation."""
 
     epoch: int = 0
     previous_epoch: int = 0
@@ -91,7 +92,7 @@ class CurrentTasks(NamedTuple):
     revoking: HeldTasks = HeldTasks()
 
 
-# --- values -----------------------------------------------------------------------------------------------------------
+# --- conversions ------------------------------------------------------------------------------------------------------
 
 
 def epoch_to_wire(stored: StreamsGroupEpoch) -> wire.StreamsGroupMetadataValue:
@@ -156,7 +157,7 @@ def topic_rows(topics: Iterable[InternalTopic]) -> list[wire.TopicInfo]:
 
 
 def topology_from_wire(value: Any) -> Topology:
-    """value: of a record, or of a heartbeat, which has the same fields."""
+    """Convert the topology of a record or of a heartbeat request, which have the same fields."""
     return Topology(
         value.epoch,
         tuple(
@@ -237,15 +238,15 @@ def target_from_wire(value: wire.StreamsGroupTargetAssignmentMemberValue) -> Tas
 
 
 def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
-    """Their partitions; both in order."""
-    found: dict[str, list[int]] = {}
+    """Return the partitions of each subtopology, with both sorted."""
+    grouped: dict[str, list[int]] = {}
     for subtopology, partition in sorted(tasks):
-        found.setdefault(subtopology, []).append(partition)
-    return found
+        grouped.setdefault(subtopology, []).append(partition)
+    return grouped
 
 
 def read_tasks(rows: Iterable[Any]) -> frozenset[Task]:
-    """rows: with a subtopology and its partitions, as records and requests have them."""
+    """Convert the task IDs of a record or a request."""
     return frozenset((row.subtopology_id, partition) for row in rows for partition in row.partitions)
 
 
@@ -301,14 +302,14 @@ def current_from_wire(value: wire.StreamsGroupCurrentMemberAssignmentValue) -> C
 
 
 def read_active(
-    rows: Iterable[wire.StreamsGroupCurrentMemberAssignmentTaskIds], since: int
+    rows: Iterable[wire.StreamsGroupCurrentMemberAssignmentTaskIds], default_epoch: int
 ) -> dict[Task, int]:
-    """since: for what has no epochs of its own."""
+    """Decode active tasks with their assignment epochs, using `default_epoch` for rows that lack them."""
     held = {}
     for row in rows:
         epochs = row.assignment_epochs
         if epochs is None or len(epochs) != len(row.partitions):
-            epochs = [since] * len(row.partitions)
+            epochs = [default_epoch] * len(row.partitions)
         for partition, epoch in zip(row.partitions, epochs, strict=True):
             held[row.subtopology_id, partition] = epoch
     return held

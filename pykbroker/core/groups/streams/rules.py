@@ -1,4 +1,4 @@
-"""The settings of streams groups, typed: a group's own before those of the cluster, and these before the broker's file."""
+"""The typed settings of streams groups."""
 
 from __future__ import annotations
 
@@ -10,8 +10,12 @@ from pykbroker.core.groups.rules import Settings, settings_of
 
 
 class StreamsSettings(NamedTuple):
-    """Of one group. initial_delay_ms: wait for more members before the first assignment. recovery_lag: records that a copy
-    of a task may be behind and still take it over. rack_tags: names of tags that members should have.
+    """The effective settings of one streams group.
+
+    Attributes:
+        initial_delay_ms: How long the first assignment waits for more members.
+        recovery_lag: The number of records by which a task's state may lag and still count as caught up.
+        rack_tags: The client tags that members should set for rack-aware assignment.
     """
 
     session_timeout_ms: int = 45_000
@@ -24,11 +28,11 @@ class StreamsSettings(NamedTuple):
     rack_tags: tuple[str, ...] = ()
 
     def of_assignments(self) -> Mapping[str, str]:
-        """What changes an assignment, as it is stored beside the epoch."""
-        found = {"num.standby.replicas": str(self.standbys)}
+        """Return the settings that affect the assignment, in the form that is stored with the group epoch."""
+        configs = {"num.standby.replicas": str(self.standbys)}
         if self.rack_tags:
-            found["rack.aware.assignment.tags"] = ",".join(self.rack_tags)
-        return found
+            configs["rack.aware.assignment.tags"] = ",".join(self.rack_tags)
+        return configs
 
 
 INTEGERS = {
@@ -44,7 +48,7 @@ RACK_TAGS = "group.streams.rack.aware.assignment.tags"
 
 
 class StreamsRules(NamedTuple):
-    """settings: of a group that has none of its own. keeps_descriptions: of topologies, for people (KIP-1331)."""
+    """The broker-level settings of streams groups. `keeps_descriptions` enables topology descriptions (KIP-1331)."""
 
     settings: StreamsSettings = StreamsSettings()
     max_size: int = 2**31 - 1
@@ -61,9 +65,8 @@ class StreamsRules(NamedTuple):
         )
 
     def of(self, image: ClusterImage, group_id: str) -> StreamsSettings:
-        """What is in force for a group."""
-        settings, own = settings_of(image, group_id, self.settings, INTEGERS)
-        tags = own.get(RACK_TAGS.removeprefix("group."))
+        settings, overrides = settings_of(image, group_id, self.settings, INTEGERS)
+        tags = overrides.get(RACK_TAGS.removeprefix("group."))
         if tags is None:
             return settings
         return settings._replace(rack_tags=tuple(tag for each in tags.split(",") if (tag := each.strip())))

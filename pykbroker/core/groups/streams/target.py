@@ -1,10 +1,9 @@
-"""The target assignment of a streams group, and what it follows from.
+"""The group epoch and target assignment of a streams group. Kafka counterpart: streams.TargetAssignmentBuilder.
 
-    topology --> the topics that it needs, as they are --> the group's epoch --> the target of that epoch
+    topology --> configured topology --> group epoch --> target assignment
 
-Each step is looked at again with a heartbeat, and costs nothing while the one before it has not changed. The target waits
-while the first members of a group gather, and for some time after the last target, so that members that come one by one do
-not have tasks moved each time.
+Every heartbeat checks each step, which is cheap while its input is unchanged. The assignment waits for the initial
+rebalance delay and the assignment interval, so that tasks do not move each time another member joins.
 """
 
 from __future__ import annotations
@@ -20,24 +19,26 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
-def renew_topology(draft: Draft, told: Topology | None) -> Topology:
-    """The group's topology; the first member brings it. Raises: ApiError INVALID_REQUEST."""
-    known = draft.group.topology
-    if known is None:
-        if told is None:
-            raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "the group has lost its topology")
-        draft.write(TOPOLOGY, told)
-        return told
-    if told is not None and told.epoch >= known.epoch and told != known:
+def renew_topology(draft: Draft, requested: Topology | None) -> Topology:
+    """Return the group's topology. The first member sets it, and it cannot be updated."""
+    stored = draft.group.topology
+    if stored is None:
+        if requested is None:
+            raise ApiError(
+                ErrorCode.UNKNOWN_SERVER_ERROR, "the group has no topology, and the heartbeat provides none"
+            )
+        draft.write(TOPOLOGY, requested)
+        return requested
+    if requested is not None and requested.epoch >= stored.epoch and requested != stored:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            "the group has another topology, which cannot change: delete the group, or take another application.id",
+            "topology updates are not supported; delete the group or use another application.id",
         )
-    return known
+    return stored
 
 
 def renew_configured(draft: Draft, topology: Topology) -> Configured:
-    """The topology beside the topics that there are: looked at again when these have changed."""
+    """Return the configured topology, and recompute it if the required topics have changed."""
     volatile, image = draft.volatile, draft.image
     configured: Configured | None = volatile.configured
     if configured is not None and volatile.image is image:
@@ -51,51 +52,51 @@ def renew_configured(draft: Draft, topology: Topology) -> Configured:
 
 
 def renew_epoch(draft: Draft, has_changed: bool, configured: Configured) -> None:
-    """The next epoch begins when members, the topics that they need, or settings of assignments change."""
+    """Bump the group epoch if the members, the required topics or the assignment settings have changed."""
     group = draft.group
     topology = group.topology
     is_valid = configured.problem is None and topology is not None
-    now = {
+    inputs = {
         "metadata_hash": draft.volatile.topics_hash,
         "valid_topology": topology.epoch if is_valid and topology is not None else NO_EPOCH,
         "settings": draft.settings.of_assignments(),
     }
-    if has_changed or group.epoch._replace(**now) != group.epoch:
-        draft.begin_epoch(**now)
+    if has_changed or group.epoch._replace(**inputs) != group.epoch:
+        draft.begin_epoch(**inputs)
 
 
 def renew_target(
     draft: Draft, configured: Configured, was_empty: bool, statuses: list[Status] | None = None
 ) -> None:
-    """Compute the target assignment for the group's epoch, unless that has to wait. was_empty: the first member is here."""
+    """Compute the target assignment if it is outdated, or add ASSIGNMENT_DELAYED to `statuses` if it must wait."""
     if was_empty and draft.settings.initial_delay_ms and not draft.volatile.is_delayed:
         group_id = draft.group.group_id
         due = FirstAssignmentDue(group_id)
         draft.out.timers.append(Timer(("first assignment", group_id), draft.settings.initial_delay_ms, due))
         draft.note(is_delayed=True)
-    why = None
+    delay = None
     if draft.volatile.is_delayed:
-        why = "initial rebalance delay"
+        delay = "initial rebalance delay"
     elif not draft.needs_target:
         return
     elif draft.has_to_wait:
-        why = "assignment interval"
-    if why is None:
-        # Whoever waits for topics is to get tasks as soon as these are there.
+        delay = "assignment interval"
+    if delay is None:
+        # An empty assignment does not start the interval, so tasks are assigned as soon as the topics are ready.
         draft.write_targets(targets(draft, configured), 0 if configured.problem else draft.now_ms)
     elif statuses is not None:
         statuses.append(
-            Status(StatusCode.ASSIGNMENT_DELAYED, f"Assignment delayed due to the configured {why}.")
+            Status(StatusCode.ASSIGNMENT_DELAYED, f"Assignment delayed due to the configured {delay}.")
         )
 
 
 def targets(draft: Draft, configured: Configured) -> dict[str, Tasks]:
-    """Nobody has tasks while topics are missing."""
+    """Return each member's tasks. No member gets any until all topics are ready."""
     members = draft.group.members
     if configured.problem is not None:
         return dict.fromkeys(members, Tasks())
     draft.looks_at(sum(configured.tasks.values()) + len(members))
-    workers = {
+    specs = {
         member_id: Worker(
             instance.process_id,
             current.assigned.active,
@@ -104,4 +105,4 @@ def targets(draft: Draft, configured: Configured) -> dict[str, Tasks]:
         )
         for member_id, (instance, current) in members.items()
     }
-    return assign(workers, configured.tasks, configured.stateful, draft.settings.standbys)
+    return assign(specs, configured.tasks, configured.stateful, draft.settings.standbys)

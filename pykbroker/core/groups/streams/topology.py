@@ -1,8 +1,8 @@
-"""What an application of Kafka Streams is made of (KIP-1071): subtopologies, and the topics that they read and keep.
+"""The topology of a Kafka Streams application (KIP-1071), and the partition counts of its internal topics.
 
-A subtopology has one task for each partition of the topics that it reads. Between two of them records go through
-*repartition topics*: sinks of the one, sources of the other. Its state stores are kept in *changelog topics*. The broker
-makes both kinds, with as many partitions as `configure` finds (Kafka: InternalTopicManager).
+A subtopology has one task for each partition of its input topics. *Repartition topics* connect subtopologies, and
+*changelog topics* back their state stores. The broker creates both kinds with the partition counts that `configure`
+derives. Kafka counterpart: InternalTopicManager.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-SHOWN = 3  # topics that a text names
+SHOWN = 3
 
 
 class StatusCode(IntEnum):
-    """What a member is told beside its tasks; the numbers are Kafka's."""
+    """The status codes of a heartbeat response, numbered as in Kafka."""
 
     STALE_TOPOLOGY = 0
     MISSING_SOURCE_TOPICS = 1
@@ -38,7 +38,7 @@ class Status(NamedTuple):
 
 
 class InternalTopic(NamedTuple):
-    """partitions 0: as many as the topics that it belongs to. replication_factor 0: the cluster's default."""
+    """A repartition or changelog topic. With 0, the partition count is derived and the replication factor is the default."""
 
     name: str
     partitions: int = 0
@@ -47,7 +47,7 @@ class InternalTopic(NamedTuple):
 
 
 class CopartitionGroup(NamedTuple):
-    """Topics that need the same number of partitions, by their places in the subtopology's lists."""
+    """Topics that must have the same partition count, as indexes into the subtopology's lists."""
 
     sources: tuple[int, ...] = ()
     patterns: tuple[int, ...] = ()
@@ -55,7 +55,7 @@ class CopartitionGroup(NamedTuple):
 
 
 class Subtopology(NamedTuple):
-    """patterns: regular expressions for sources, which Kafka 4.4 does not serve."""
+    """A subtopology. `patterns` has regular expressions for source topics, which Kafka 4.4 does not support."""
 
     id: str
     sources: tuple[str, ...] = ()
@@ -80,7 +80,7 @@ class Topology(NamedTuple):
 
     @property
     def size(self) -> int:
-        """How much there is to look at."""
+        """The number of elements, as an estimate of the work to configure the topology."""
         return sum(
             1
             + len(each.sources)
@@ -92,11 +92,10 @@ class Topology(NamedTuple):
         )
 
     def readers(self) -> dict[str, str]:
-        """The subtopology that reads a topic, by the topic."""
         return {topic: each.id for each in self.subtopologies for topic in each.read_topics()}
 
     def required_topics(self) -> set[str]:
-        """All that have to be there before there are tasks."""
+        """Return the topics that must exist before tasks are assigned."""
         return {
             topic
             for each in self.subtopologies
@@ -105,9 +104,15 @@ class Topology(NamedTuple):
 
 
 class Configured(NamedTuple):
-    """A topology beside the topics that there are. tasks: how many each subtopology has, by its id; empty while a source is
-    missing. stateful: those that keep something. partitions: of internal topics. missing: internal topics to make. problem:
-    why nobody gets tasks.
+    """A topology resolved against the existing topics.
+
+    Attributes:
+        tasks: The task count of each subtopology. It is empty if a source topic is missing or a partition count is
+            wrong.
+        stateful: The subtopologies that have changelog topics.
+        partitions: The partition count of each internal topic.
+        missing: The internal topics to create.
+        problem: The reason why no tasks can be assigned.
     """
 
     tasks: Mapping[str, int]
@@ -118,7 +123,7 @@ class Configured(NamedTuple):
 
 
 class Problem(Exception):
-    """Topics are missing, or have other numbers of partitions than the application needs: no fault of the request."""
+    """Topics are missing or incorrectly partitioned. The heartbeat succeeds and reports this as a status."""
 
     def __init__(self, code: StatusCode, detail: str) -> None:
         super().__init__(detail)
@@ -126,7 +131,7 @@ class Problem(Exception):
 
 
 def configure(topology: Topology, image: ClusterImage) -> Configured:
-    """Raises: ApiError STREAMS_INVALID_TOPOLOGY, UNKNOWN_SERVER_ERROR for one that makes no sense."""
+    """Resolve a topology. Raise STREAMS_INVALID_TOPOLOGY or UNKNOWN_SERVER_ERROR if it is inconsistent."""
     try:
         return configured(topology, image)
     except Problem as problem:
@@ -134,7 +139,6 @@ def configure(topology: Topology, image: ClusterImage) -> Configured:
 
 
 def configured(topology: Topology, image: ClusterImage) -> Configured:
-    """Raises: ApiError, Problem."""
     subtopologies = topology.subtopologies
     missing_sources = {topic for each in subtopologies for topic in each.sources if topic not in image.topics}
     if missing_sources:
@@ -148,7 +152,7 @@ def configured(topology: Topology, image: ClusterImage) -> Configured:
     for each in subtopologies:
         tasks[each.id] = max(map(sizes.of, each.read_topics()), default=0)
         if not tasks[each.id]:
-            raise invalid(f"no source topics of the subtopology {each.id} were found")
+            raise invalid(f"subtopology {each.id} has no source topics")
         sizes.decided.update((topic.name, tasks[each.id]) for topic in each.changelogs)
     topics = internal_topics(subtopologies, sizes.decided)
     missing = []
@@ -179,73 +183,72 @@ def configured(topology: Topology, image: ClusterImage) -> Configured:
 def internal_topics(
     subtopologies: Iterable[Subtopology], decided: Mapping[str, int]
 ) -> dict[str, InternalTopic]:
-    """As they are to be, by name."""
-    found = {}
+    """Return the internal topics by name, with their partition counts filled in."""
+    topics = {}
     for each in subtopologies:
         for topic in each.internal_topics():
             partitions = topic.partitions or decided[topic.name]
             if partitions < 1:
                 raise ApiError(
-                    ErrorCode.UNKNOWN_SERVER_ERROR, f"{topic.name} cannot have {partitions} partitions"
+                    ErrorCode.UNKNOWN_SERVER_ERROR,
+                    f"internal topic {topic.name} has the invalid partition count {partitions}",
                 )
-            found[topic.name] = topic._replace(partitions=partitions)
-    return found
+            topics[topic.name] = topic._replace(partitions=partitions)
+    return topics
 
 
 class Sizes:
-    """Numbers of partitions: of a topic that exists its own, else what was decided."""
+    """The actual partition count of each existing topic, and the derived count of the others."""
 
     def __init__(self, image: ClusterImage) -> None:
         self._topics = image.topics
         self.decided: dict[str, int] = {}
 
     def of(self, topic: str) -> int:
-        """Raises: ApiError UNKNOWN_SERVER_ERROR."""
         found = self._topics.get(topic)
         size = self.decided.get(topic) if found is None else len(found.partitions)
         if size is None:
-            raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, f"nothing tells how many partitions {topic} has")
+            raise ApiError(
+                ErrorCode.UNKNOWN_SERVER_ERROR, f"cannot determine the partition count of topic {topic}"
+            )
         return size
 
 
 def repartition_sizes(subtopologies: Collection[Subtopology], sizes: Sizes) -> dict[str, int]:
-    """A repartition topic is as wide as what its writer reads, which may be such topics in turn.
-
-    Raises: ApiError STREAMS_INVALID_TOPOLOGY.
-    """
-    found = {
+    """Derive each repartition topic's partition count from its writer's largest input, which may be another such topic."""
+    counts = {
         topic.name: topic.partitions
         for each in subtopologies
         for topic in each.repartition_sources
         if topic.partitions
     }
-    waiting: dict[str, list[Subtopology]] = {}  # by the repartition topics of which they need one
+    waiting: dict[str, list[Subtopology]] = {}  # Blocked subtopologies, by each of their input topics.
     undecided = deque(each for each in subtopologies if each.repartition_sinks)
     done: set[str] = set()
     while undecided:
         each = undecided.popleft()
         if each.id in done:
             continue
-        read = [found[topic.name] for topic in each.repartition_sources if topic.name in found]
-        read += map(sizes.of, each.sources)
-        if not read:
+        input_sizes = [counts[topic.name] for topic in each.repartition_sources if topic.name in counts]
+        input_sizes += map(sizes.of, each.sources)
+        if not input_sizes:
             for topic in each.repartition_sources:
                 waiting.setdefault(topic.name, []).append(each)
             continue
         done.add(each.id)
         for sink in each.repartition_sinks:
-            if sink not in found:
-                found[sink] = max(read)
+            if sink not in counts:
+                counts[sink] = max(input_sizes)
                 undecided.extend(waiting.pop(sink, ()))
-    if any(sink not in found for each in subtopologies for sink in each.repartition_sinks):
-        raise invalid("the partitions of repartition topics cannot be told: they may depend on each other")
-    if any(topic.name not in found for each in subtopologies for topic in each.repartition_sources):
-        raise invalid("nobody writes to one of the repartition topics")
-    return found
+    if any(sink not in counts for each in subtopologies for sink in each.repartition_sinks):
+        raise invalid("cannot derive the partition counts of the repartition topics, which may form a cycle")
+    if any(topic.name not in counts for each in subtopologies for topic in each.repartition_sources):
+        raise invalid("a repartition source topic is not the sink of any subtopology")
+    return counts
 
 
 def copartition(subtopologies: Collection[Subtopology], sizes: Sizes) -> None:
-    """Topics of one copartition group get the same number of partitions, or have it. Raises: ApiError, Problem."""
+    """Give the repartition topics of each copartition group the same partition count as its other topics."""
     flexible: set[str] = set()
     fixed: set[str] = set()
     for each in subtopologies:
@@ -256,21 +259,21 @@ def copartition(subtopologies: Collection[Subtopology], sizes: Sizes) -> None:
         repartition_sources = tuple(topic.name for topic in each.repartition_sources)
         for group in each.copartition_groups:
             names = copartitioned(each.sources, repartition_sources, group)
-            made = {name: sizes.of(name) for name in names if name in fixed or name in flexible}
-            given = {name: sizes.of(name) for name in names if name not in made}
+            internal = {name: sizes.of(name) for name in names if name in fixed or name in flexible}
+            external = {name: sizes.of(name) for name in names if name not in internal}
             if not names:
                 continue
-            if given:
-                size = the_same(given.values(), given)
+            if external:
+                size = the_same(external.values(), external)
             elif fixed_sizes:
-                size = the_same(fixed_sizes, made)
+                size = the_same(fixed_sizes, internal)
             else:
-                size = max(made.values(), default=0)
-            for name, its_size in made.items():
-                if name in fixed and its_size != size:
+                size = max(internal.values(), default=0)
+            for name, topic_size in internal.items():
+                if name in fixed and topic_size != size:
                     raise Problem(
                         StatusCode.INCORRECTLY_PARTITIONED_TOPICS,
-                        f"Number of partitions [{its_size}] of repartition topic [{name}] doesn't match number of"
+                        f"Number of partitions [{topic_size}] of repartition topic [{name}] doesn't match number of"
                         f" partitions [{size}] of the source topic.",
                     )
                 sizes.decided[name] = size
@@ -279,36 +282,38 @@ def copartition(subtopologies: Collection[Subtopology], sizes: Sizes) -> None:
 def copartitioned(
     sources: tuple[str, ...], repartition_sources: tuple[str, ...], group: CopartitionGroup
 ) -> set[str]:
-    """Names of the group's topics. Raises: ApiError UNKNOWN_SERVER_ERROR."""
+    """Return the names of the topics in a copartition group."""
     names = set()
-    for topics, places in (
+    for topics, indexes in (
         (sources, group.sources),
         (repartition_sources, group.repartition_sources),
     ):
-        for place in places:
-            if not 0 <= place < len(topics):
-                raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, f"there is no topic {place} to copartition")
-            names.add(topics[place])
+        for index in indexes:
+            if not 0 <= index < len(topics):
+                raise ApiError(
+                    ErrorCode.UNKNOWN_SERVER_ERROR, f"invalid topic index {index} in a copartition group"
+                )
+            names.add(topics[index])
     return names
 
 
 def the_same(sizes: Collection[int], topics: Mapping[str, int]) -> int:
-    """topics: those that have them. Raises: Problem if they are not the same."""
+    """Return the partition count that all topics share, or raise `TopicsNotReady`."""
     if len(set(sizes)) > 1:
-        some = ", ".join(f"{topic}={topics[topic]}" for topic in sorted(topics)[: 2 * SHOWN])
+        listed = ", ".join(f"{topic}={topics[topic]}" for topic in sorted(topics)[: 2 * SHOWN])
         raise Problem(
             StatusCode.INCORRECTLY_PARTITIONED_TOPICS,
-            f"Following topics do not have the same number of partitions: [{{{some}}}]",
+            f"Following topics do not have the same number of partitions: [{{{listed}}}]",
         )
     return next(iter(sizes))
 
 
 def summary(topics: Iterable[str]) -> str:
-    """For people: the first few."""
+    """List the first few topics for a status message."""
     names = list(topics)
     more = f" and {len(names) - SHOWN} additional topics" if len(names) > SHOWN else ""
-    return ", ".join(nsmallest(SHOWN, names)) + more  # sorting very many would hold up all threads
+    return ", ".join(nsmallest(SHOWN, names)) + more  # A full sort would block other threads.
 
 
 def invalid(reason: str) -> ApiError:
-    return ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, f"The topology makes no sense: {reason}.")
+    return ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, f"Invalid topology: {reason}.")

@@ -85,8 +85,8 @@ BUGS = (
         edits=(
             Edit(
                 OFFSETS,
-                "found.append(fetched(topic, partition, stored))",
-                "found.append(FetchedOffset(topic, partition, stored.offset, metadata=stored.metadata))",
+                "results.append(fetched(topic, partition, stored))",
+                "results.append(FetchedOffset(topic, partition, stored.offset, metadata=stored.metadata))",
             ),
         ),
     ),
@@ -107,7 +107,7 @@ BUGS = (
         edits=(
             Edit(
                 JOIN,
-                "            turn.out.records.append(record)\n            keep_generation(",
+                "            ctx.out.records.append(record)\n            keep_generation(",
                 "            keep_generation(",
             ),
         ),
@@ -118,7 +118,7 @@ BUGS = (
         says="A static leader that came back is not told that it leads, and nobody watches for new partitions.",
         stands_for="KAFKA-13435",
         blind=True,
-        edits=(Edit(JOIN, "skips = command.skips_assignment", "skips = False"),),
+        edits=(Edit(JOIN, "can_skip = command.skips_assignment", "can_skip = False"),),
     ),
     Bug(
         "stale-static-member-is-unknown",
@@ -208,7 +208,7 @@ BUGS = (
         edits=(
             Edit(
                 f"{GROUPS}/machine.py",
-                "        turn.out.records.extend(self.offsets.tombstones(command.group_id))\n",
+                "        ctx.out.records.extend(self.offsets.tombstones(command.group_id))\n",
                 "",
             ),
         ),
