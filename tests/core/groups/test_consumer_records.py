@@ -12,6 +12,8 @@ from pykbroker.core.groups.consumer.records import (
     PATTERN,
     CurrentAssignment,
     MatchedTopics,
+    current_from_wire,
+    current_to_wire,
 )
 from pykbroker.core.groups.membership import GroupEpoch, MemberState, TargetEpoch
 from pykbroker.core.groups.records import (
@@ -100,7 +102,7 @@ WRITTEN: list[tuple[str, str, PartRecord]] = [
 @pytest.mark.parametrize(
     ("key", "value", "record"), WRITTEN, ids=lambda each: each.part if isinstance(each, PartRecord) else ""
 )
-def test_the_form_is_kafkas(key: str, value: str, record: PartRecord) -> None:
+def test_encoding_matches_kafka(key: str, value: str, record: PartRecord) -> None:
     assert decode(bytes.fromhex(key), bytes.fromhex(value)) == record
     assert encode(record) == (bytes.fromhex(key), bytes.fromhex(value))
     tombstone = record._replace(stored=None)
@@ -108,7 +110,7 @@ def test_the_form_is_kafkas(key: str, value: str, record: PartRecord) -> None:
     assert decode(bytes.fromhex(key), None) == tombstone
 
 
-def test_the_topics_of_an_expression_are_to_be_matched_anew_by_a_kafka() -> None:
+def test_regex_record_makes_kafka_resolve_again() -> None:
     """Its version is an offset of metadata that this cluster does not have; 0 is older than all."""
     key = bytes.fromhex("0010000b67313539373736363336380006285e742e2a29")
     value = "00000303743103743200000000000009a200000174024c000100"
@@ -119,13 +121,20 @@ def test_the_topics_of_an_expression_are_to_be_matched_anew_by_a_kafka() -> None
     assert encode(record) == (key, bytes.fromhex(value.replace("9a2", "000")))
 
 
-def test_a_member_of_the_classic_protocol() -> None:
+def test_classic_member_round_trips() -> None:
     classic = ClassicJoin(45_000, (JoinProtocol("range", b"r"), JoinProtocol("sticky", b"")))
     record = record_of(MEMBER, "g", "m", Subscriber(topics=("t",), classic=classic))
     assert decode(*encode(record)) == record
 
 
-def test_partition_metadata_of_an_older_kafka_is_only_noticed() -> None:
+def test_obsolete_partition_metadata_is_detected_but_not_parsed() -> None:
     key = b"\0\4" + b"\0\1g"
     assert decode(key, b"anything") == record_of(PARTITION_METADATA, "g", "", True)
     assert encode(record_of(PARTITION_METADATA, "g", "", None)) == (key, None)
+
+
+def test_unknown_member_state_becomes_unrevoked_and_keeps_its_partitions() -> None:
+    current = CurrentAssignment(5, 4, assigned={b"t" * 16: {0: 3}})
+    value = current_to_wire(current)
+    value.state = 99
+    assert current_from_wire(value) == current._replace(state=MemberState.UNREVOKED)
