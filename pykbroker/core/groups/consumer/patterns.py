@@ -15,12 +15,14 @@ from pykbroker.core.groups.consumer.records import PATTERN, MatchedTopics
 from pykbroker.core.groups.subscribers import renew_epoch
 
 
-def renew_matches(draft: Draft, sees: Callable[[str], bool] | None) -> None:
+def renew_matches(draft: Draft, can_describe: Callable[[str], bool] | None) -> None:
     """Start a resolution if one is due and none is in flight for the group."""
     group = draft.group
     if group.patterns and not draft.volatile.is_matching and is_due(draft):
         draft.note(is_matching=True)
-        draft.out.effects.append(MatchTopics(group.group_id, tuple(group.patterns), draft.image, sees))
+        draft.out.effects.append(
+            MatchTopics(group.group_id, tuple(group.patterns), draft.image, can_describe)
+        )
 
 
 def is_due(draft: Draft) -> bool:
