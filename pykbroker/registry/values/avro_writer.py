@@ -25,6 +25,7 @@ from pykbroker.registry.values.avro_shapes import (
     FLOAT_FORMATS,
     INTEGER_BITS,
     decimal_type,
+    format_decimal,
     is_base64,
     is_binary_uuid,
     parse_decimal,
@@ -257,9 +258,12 @@ class AvroWriter:
 
     def _bytes(self, kind: AvroType, value: Json) -> bytes:
         is_readable = self._form is JsonForm.READABLE
-        if is_readable and is_base64(value):
-            return a2b_base64(value["base64"], strict_mode=True)
         decimal = decimal_type(kind) if is_readable else None
+        if is_readable and is_base64(value):
+            data = a2b_base64(value["base64"], strict_mode=True)
+            if decimal is not None and (text := format_decimal(decimal, data)) is not None:
+                parse_decimal(decimal, text)  # checks the precision
+            return data
         if decimal is not None and shape_of_value(value) in ("number", "string"):
             unscaled = parse_decimal(decimal, value)
             size = (unscaled if unscaled >= 0 else ~unscaled).bit_length() // 8 + 1

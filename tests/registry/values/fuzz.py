@@ -12,8 +12,10 @@ On the command line, which needs Unix, a seed also fails if it takes more than o
 
 from __future__ import annotations
 
+import faulthandler
 import json
 import random
+import signal
 import struct
 import sys
 import time
@@ -337,12 +339,14 @@ def main(cpu_seconds: int, first_seed: int = 0) -> int:
     import resource
 
     resource.setrlimit(resource.RLIMIT_DATA, (1 << 30, 1 << 30))
-    resource.setrlimit(resource.RLIMIT_CPU, (cpu_seconds + 30, cpu_seconds + 30))
+    faulthandler.enable()
+    faulthandler.register(signal.SIGVTALRM, chain=True)  # prints where a seed hangs, and ends the process
     totals: Counter[str] = Counter()
     slowest_s = 0.0
     for seed in count(first_seed):
         if (start_s := time.process_time()) > cpu_seconds or totals["failures"] >= 10:
             break
+        signal.setitimer(signal.ITIMER_VIRTUAL, 10)
         try:
             check_seed(seed, totals)
             slowest_s = max(slowest_s, elapsed_s := time.process_time() - start_s)

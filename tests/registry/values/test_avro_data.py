@@ -188,6 +188,7 @@ def test_typed_value_is_written_exactly(schema: Any, typed: str, printed: Any) -
     ("schema", "typed", "reason"),
     [
         (["null", MONEY], "0.1234567890123456789", "more than 18 digits after"),
+        (logical("bytes", "decimal", precision=1), '{"base64": "Ga49"}', "more than 1 digits before"),
         (MONEY, "1e20", "more than 20 digits before"),
         (MONEY, '"1e999999999"', "out of range"),
         (MONEY, '"NaN"', "not a number"),
