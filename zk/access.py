@@ -1,17 +1,16 @@
-"""Who may do what with a znode: access control lists, and the identities that clients have shown.
+"""Znode ACLs, and the identities of clients that they are checked against.
 
-A client is everything that it has proved: its address from the start, and what it authenticated as. An identity is a
-(scheme, id) as it stands in a list:
+An identity is a (scheme, id) pair. A client has its `ip` identity from the start, and gains others by authenticating.
 
-    world    anyone                          everybody
-    ip       127.0.0.1, 10.0.0.0/8           clients from there
+    world    anyone                          matches every client
+    ip       127.0.0.1, 10.0.0.0/8           matches the client's address
     digest   user:base64(SHA-1(user:password))
     x509     the subject of the client's certificate
-    auth     (empty), in a list to be stored: all that the client has authenticated as
-    super    may do everything; in no list
+    auth     only in a request: stands for all authenticated identities of the client
+    super    only as a client's identity: bypasses all ACLs
 
-Who writes through a store in this process is trusted and is asked for nothing. (PrepRequestProcessor.fixupACL,
-ZooKeeperServer.checkACL, the AuthenticationProviders)
+Callers in this process pass None instead of identities, and are not checked. ZooKeeper's counterparts are
+PrepRequestProcessor.fixupACL, ZooKeeperServer.checkACL and the AuthenticationProviders.
 """
 
 from __future__ import annotations
@@ -25,22 +24,20 @@ from zk.errors import InvalidACL, NoAuth
 
 
 class Identity(NamedTuple):
-    """One thing that a client is known to be."""
-
     scheme: str
     id: str
 
 
 Identities = Sequence[Identity]
-AUTHENTICATED = frozenset(("digest", "x509", "sasl"))  # what "auth" in a list stands for
+AUTHENTICATED = frozenset(("digest", "x509", "sasl"))  # The schemes that `auth` stands for.
 MAX_CREDENTIAL_LENGTH = 4096  # characters
 # Followers forward a client's identities with each write. Every digest ID fits: 4 bytes per character, and the hash.
 MAX_IDENTITY_BYTES = 4 * MAX_CREDENTIAL_LENGTH + 32
-MOST_ENTRIES = 100  # of a list that a client may store: each operation on the znode goes through them
+MAX_ACL_ENTRIES = 100  # The limit for a client's ACL, which every operation on the znode scans.
 
 
 def digest_id(user_and_password: str) -> str:
-    """What stands in a list for "user:password". (DigestAuthenticationProvider.generateDigest)"""
+    """Return the ID of the digest scheme for "user:password" (DigestAuthenticationProvider.generateDigest)."""
     import base64
     import hashlib
 
@@ -49,7 +46,7 @@ def digest_id(user_and_password: str) -> str:
 
 
 def _is_address(text: str) -> bool:
-    """An IPv4 address, "/" and a number of bits behind it if it is a network; IPv6 is only looked over."""
+    """Return whether the text is an IP address with an optional prefix length. IPv6 is checked only roughly."""
     address, slash, bits = text.partition("/")
     if slash and not (bits.isdecimal() and int(bits) <= (128 if ":" in address else 32)):
         return False
@@ -59,48 +56,48 @@ def _is_address(text: str) -> bool:
     return len(parts) == 4 and all(part.isdecimal() and int(part) < 256 for part in parts)
 
 
-_ID_IS_GOOD: dict[str, Callable[[str], bool]] = {
+_ID_VALIDATORS: dict[str, Callable[[str], bool]] = {
     "world": lambda text: text == "anyone",
     "digest": lambda text: text.count(":") == 1,
     "ip": _is_address,
-    "sasl": bool,  # sasl and x509 are known to a ZooKeeper only when it is configured so
+    "sasl": bool,  # ZooKeeper knows sasl and x509 only if they are configured.
     "x509": bool,
 }
 
 
 def checked_acl(path: str, acl: Sequence[Acl], who: Identities | None = None) -> tuple[Acl, ...]:
-    """An access control list as it is stored: without doubles, and with the client's identities for "auth".
+    """Return an ACL as it is stored: without duplicates, and with the client's identities in place of `auth`.
 
-    who: the client; None: this process. Raises: InvalidACL: the list is empty, too long, or has an id that its scheme does
-    not take.
+    Raises:
+        InvalidACL: The list is empty or too long, or an ID is invalid for its scheme.
     """
     if acl is OPEN_ACL_UNSAFE:
         return OPEN_ACL_UNSAFE
-    if who is not None and len(acl) > MOST_ENTRIES:
+    if who is not None and len(acl) > MAX_ACL_ENTRIES:
         raise InvalidACL(
             path,
-            f"an access control list has {MOST_ENTRIES} entries at most, not {len(acl)}; a network takes one: 10.0.0.0/8",
+            f"an ACL may have at most {MAX_ACL_ENTRIES} entries, not {len(acl)}; one entry can cover a network: 10.0.0.0/8",
         )
     found: dict[Acl, None] = {}
     for entry in acl:
         if entry.scheme == "auth":
             own = [Acl(entry.perms, *identity) for identity in who or () if identity.scheme in AUTHENTICATED]
             if not own:
-                raise InvalidACL(path, "the scheme auth needs a client that has authenticated")
+                raise InvalidACL(path, "the auth scheme requires an authenticated client")
             found.update(dict.fromkeys(own))
             continue
-        is_good = _ID_IS_GOOD.get(entry.scheme)
-        if is_good is None or not is_good(entry.id):
-            raise InvalidACL(path, f"{entry.scheme}:{entry.id} is not an id that can be stored")
+        is_valid = _ID_VALIDATORS.get(entry.scheme)
+        if is_valid is None or not is_valid(entry.id):
+            raise InvalidACL(path, f"{entry.scheme}:{entry.id} is not a valid ACL identity")
         found[entry] = None
     if not found:
-        raise InvalidACL(path, "an access control list needs at least one entry")
+        raise InvalidACL(path, "an ACL needs at least one entry")
     unique = tuple(found)
     return OPEN_ACL_UNSAFE if unique == OPEN_ACL_UNSAFE else unique
 
 
 def allows(acl: Sequence[Acl], perms: int, who: Identities | None) -> bool:
-    """Whether a client may do one of `perms`."""
+    """Return whether the ACL grants the client at least one of `perms`."""
     if acl is OPEN_ACL_UNSAFE or who is None:
         return True
     return any(entry.perms & perms and _matches(entry, who) for entry in acl) or any(
@@ -109,7 +106,7 @@ def allows(acl: Sequence[Acl], perms: int, who: Identities | None) -> bool:
 
 
 def check_access(path: str, acl: Sequence[Acl], perms: int, who: Identities | None) -> None:
-    """Raises: NoAuth."""
+    """Raise NoAuth unless the ACL grants the client at least one of `perms`."""
     if not allows(acl, perms, who):
         raise NoAuth(path)
 
@@ -118,19 +115,22 @@ def _matches(entry: Acl, who: Identities) -> bool:
     if entry.scheme == "world" or (entry.scheme, entry.id) in who:
         return True
     return entry.scheme == "ip" and any(
-        identity.scheme == "ip" and _is_in(identity.id, entry.id) for identity in who
+        identity.scheme == "ip" and _is_in_network(identity.id, entry.id) for identity in who
     )
 
 
-def _is_in(address: str, network: str) -> bool:
-    """In C as far as it goes: a transaction may ask it a hundred thousand times."""
+def _is_in_network(address: str, network: str) -> bool:
+    """Return whether a network contains an address. This avoids `ipaddress`: one multi may call it 100,000 times."""
     base, slash, bits = network.partition("/")
     family = AF_INET6 if ":" in base else AF_INET
     try:
-        wanted, known = inet_pton(family, base), inet_pton(family, address.partition("%")[0])
+        network_bytes, address_bytes = inet_pton(family, base), inet_pton(family, address.partition("%")[0])
         if not slash:
-            return wanted == known
-        apart = 8 * len(wanted) - int(bits)
-        return int.from_bytes(wanted, "big") >> apart == int.from_bytes(known, "big") >> apart
-    except (OSError, ValueError):  # of the other family, or no address
+            return network_bytes == address_bytes
+        host_bits = 8 * len(network_bytes) - int(bits)
+        return (
+            int.from_bytes(network_bytes, "big") >> host_bits
+            == int.from_bytes(address_bytes, "big") >> host_bits
+        )
+    except (OSError, ValueError):  # The address is invalid or of the other family.
         return False

@@ -1,15 +1,14 @@
-"""A `Store` in a ZooKeeper ensemble, or behind our own server (zk/server.py).
+"""A ZooKeeper client that implements `Store`, for Apache ZooKeeper and for zk/server.py.
 
     store = ClientStore("zk1:2181,zk2:2181,zk3:2181/kafka", timeout_ms=18_000, random_bytes=os.urandom)
     nursery.start_soon(store.run)
 
-The session and its connections are a `Link` (zk/link.py); here are the operations, the watches and the chroot. Calls
-wait until there is a connection, for as long as the caller lets them.
+This module has the operations, the watches and the chroot. zk/link.py manages the session and its connections. A call waits
+for a connection until its caller cancels it.
 
-A watch is armed with the server once, however many functions wait for it; who hears of an event is looked up here.
-After a lost connection the watches are restated with the last transaction that we saw, and the server tells what they
-have missed. Of persistent watches it does not: those are called with EventType.NONE and SYNC_CONNECTED, which says "look
-again".
+The server keeps one watch per path and kind, and the client dispatches each event to its callbacks. After a reconnection,
+the client registers its watches again with the last zxid that it saw (SetWatches), and the server sends the missed events.
+It does not do so for persistent watches. Those get an event with EventType.NONE and SYNC_CONNECTED, and must read again.
 """
 
 from __future__ import annotations
@@ -25,21 +24,18 @@ from wire.schema import Message
 from zk import proto, schemas
 from zk.data import OPEN_ACL_UNSAFE, Acl, EventType, KeeperState, Stat, WatchEvent, check_path, parent_of
 from zk.errors import BadArguments, MultiError, NodeExists, NoNode, NoWatcher, ZkError, from_code
-from zk.link import Address, Connect, Credential, Link, Settle, Ticket
+from zk.link import Address, Connect, Credential, Link, ResponseCallback, Ticket
 from zk.operations import Create, Delete, Multi, SetData, Step, check_arguments
 from zk.proto import Flags, Op, WatcherType
 from zk.store import StateListener, Watch
 from zk.watches import Mode, Watches
 
 DEFAULT_PORT = 2181
-RESTATED_BYTES = 128 * 1024  # of paths in one request that restates watches
+MAX_SET_WATCHES_BYTES = 128 * 1024  # The total size of the paths in one SetWatches request.
 
 
 def parse_connect(text: str) -> tuple[list[Address], str]:
-    """Addresses and chroot of "host:port,host:port/chroot", as ZooKeeper's and Kafka's clients take it.
-
-    Raises: ValueError with the reason.
-    """
+    """Return the addresses and the chroot of "host:port,host:port/chroot". Raise ValueError if it is malformed."""
     servers, slash, chroot = text.partition("/")
     addresses = []
     for server in filter(None, (part.strip() for part in servers.split(","))):
@@ -61,9 +57,9 @@ def parse_connect(text: str) -> tuple[list[Address], str]:
 
 
 def with_tls(connect: Connect, context: ssl.SSLContext) -> Connect:
-    """The same connections, with TLS over them."""
+    """Return a connect function that adds TLS to the connections of `connect`."""
 
-    async def connect_safely(host: str, port: int) -> trio.abc.Stream:
+    async def connect_with_tls(host: str, port: int) -> trio.abc.Stream:
         stream = trio.SSLStream(await connect(host, port), context, server_hostname=host)
         try:
             await stream.do_handshake()
@@ -72,11 +68,20 @@ def with_tls(connect: Connect, context: ssl.SSLContext) -> Connect:
             raise
         return stream
 
-    return connect_safely
+    return connect_with_tls
 
 
 class ClientStore:
-    """One session with an ensemble, and after its loss the next. It lives while `run` runs."""
+    """A client with one session at a time. It works only while `run` is running.
+
+    Args:
+        servers: A connect string; see `parse_connect`.
+        timeout_ms: The session timeout to request. The server may grant another.
+        ticket: The ID and password of an existing session to resume. None creates a session.
+
+    Raises:
+        ValueError: `servers` is malformed.
+    """
 
     def __init__(
         self,
@@ -88,12 +93,9 @@ class ClientStore:
         credentials: Sequence[Credential] = (),
         ticket: Ticket | None = None,
     ) -> None:
-        """servers: see `parse_connect`. timeout_ms: of the session; the server has bounds for it. ticket: of a session
-        that is taken over; None begins one. Raises: ValueError.
-        """
         addresses, self._chroot = parse_connect(servers)
         self._watches: Watches[Watch] = Watches()
-        self._awaited: set[str] = set()  # watched paths that had no znode
+        self._exist_watches: set[str] = set()  # Watched paths that had no znode.
         self._listeners: list[StateListener] = []
         self._link = Link(
             addresses,
@@ -101,19 +103,19 @@ class ClientStore:
             connect=connect or trio.open_tcp_stream,
             random_bytes=random_bytes,
             credentials=credentials,
-            on_event=self._hear,
+            on_event=self._dispatch_event,
             on_state=self._state_changed,
-            restated=self._restated,
+            watch_requests=self._set_watches_requests,
             ticket=ticket,
         )
 
     async def run(self) -> None:
-        """Keeps the connection, until `close` or until this is cancelled."""
+        """Maintain the connection until `close` is called or this is cancelled."""
         await self._link.run()
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[ClientStore]:
-        """Runs it meanwhile, and closes it at the end. Errors come out as they are, and not in the group of a nursery."""
+        """Run the client for the duration of the block, then close it. Exceptions are not wrapped in a group."""
         trouble: Exception | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.run)
@@ -127,11 +129,11 @@ class ClientStore:
             raise trouble
 
     async def make_chroot(self) -> None:
-        """Makes the znodes of the chroot as far as they are missing. Returns when a server has answered."""
+        """Create the missing znodes of the chroot. Even without a chroot, wait until a server has responded."""
         for path in _with_parents(self._chroot or "/"):
             body = proto.build(schemas.CreateRequest, path=path, acl=OPEN_ACL_UNSAFE)
             with suppress(NodeExists):
-                await self._link.call(Op.CREATE, body, reads=True)  # twice is as good as once
+                await self._link.call(Op.CREATE, body, is_retriable=True)  # It is safe to retry.
         await self.exists("/")
 
     # -- the session
@@ -142,7 +144,7 @@ class ClientStore:
 
     @property
     def ticket(self) -> Ticket:
-        """With which another client could take the session over."""
+        """The ID and password with which another client could resume the session."""
         return self._link.ticket
 
     @property
@@ -155,35 +157,38 @@ class ClientStore:
 
     @property
     def timeout_ms(self) -> int:
-        """Of the session, as the server has granted it; until then, what is asked for."""
+        """The negotiated session timeout, or the requested one before the first connection."""
         return self._link.timeout_ms
 
     @property
     def trouble(self) -> str:
-        """Why the last attempt to connect failed, for people."""
+        """A description of why the last connection attempts failed."""
         return self._link.trouble
 
     @property
     def closed(self) -> bool:
-        return self._link.over.is_set()
+        return self._link.ended.is_set()
 
     async def wait_closed(self) -> None:
-        await self._link.over.wait()
+        await self._link.ended.wait()
 
-    def on_refusal(self, act: Callable[[], object]) -> None:
-        """Whenever a server was reached that hung up instead of taking the session: we may have seen more than it knows."""
-        self._link.on_refusal = act
+    def on_refusal(self, callback: Callable[[], object]) -> None:
+        """Call `callback` whenever a server closes the connection during the handshake.
+
+        A server does that, among other reasons, if this client has seen a higher zxid than its own.
+        """
+        self._link.on_refusal = callback
 
     def listen(self, listener: StateListener) -> None:
         self._listeners.append(listener)
 
     @property
     def last_zxid(self) -> int:
-        """Of the latest transaction that a server has told of."""
+        """The highest zxid in any response so far."""
         return self._link.last_zxid
 
     def give_up(self) -> None:
-        """The session, whose servers know less than we have seen; `renew` begins another one with them."""
+        """Abandon the session and forget `last_zxid`, so that `renew` can use servers that have lost data."""
         self._link.give_up()
 
     async def renew(self) -> None:
@@ -196,163 +201,175 @@ class ClientStore:
         for listener in tuple(self._listeners):
             listener(state)
         if state in (KeeperState.EXPIRED, KeeperState.CLOSED):
-            self._awaited.clear()
+            self._exist_watches.clear()
             for watch in self._watches.clear():
                 watch(WatchEvent(EventType.NONE, None, -1, state))
         elif state is KeeperState.SYNC_CONNECTED:
-            always = Mode.PERSISTENT | Mode.RECURSIVE
-            for watch in {watch for _, watch in self._watches.standing(always)}:
+            persistent = Mode.PERSISTENT | Mode.RECURSIVE
+            for watch in {watch for _, watch in self._watches.persistent_watches(persistent)}:
                 watch(WatchEvent(EventType.NONE, None, -1, state))
 
     # -- paths and watches
 
-    def _full(self, path: str) -> str:
-        """The path as the server knows it. Raises: BadArguments."""
+    def _checked_server_path(self, path: str) -> str:
         check_path(path)
-        return self._rooted(path)
+        return self._server_path(path)
 
-    def _rooted(self, path: str) -> str:
+    def _server_path(self, path: str) -> str:
         return self._chroot + path if path != "/" else self._chroot or "/"
 
-    def _own(self, path: str) -> str:
+    def _client_path(self, path: str) -> str:
         return path.removeprefix(self._chroot) or "/"
 
-    def _hear(self, event: WatchEvent) -> None:
+    def _dispatch_event(self, event: WatchEvent) -> None:
         if event.path is not None:
-            event = event._replace(path=self._own(event.path))
-        for watch, told in self._watches.trigger((event,)):
-            watch(told)
+            event = event._replace(path=self._client_path(event.path))
+        for watch, delivered in self._watches.trigger((event,)):
+            watch(delivered)
 
-    def _restated(self, last_zxid: int) -> Iterator[tuple[int, bytes]]:
-        """Requests that arm all our watches on a new connection, of bounded size."""
+    def _set_watches_requests(self, last_zxid: int) -> Iterator[tuple[int, bytes]]:
+        """Yield the SetWatches requests that register all watches on a new connection, each of bounded size."""
         kinds: list[list[str]] = [[], [], [], [], []]
         size = 0
-        for kind, path in self._armed():
+        for kind, path in self._registered_watches():
             kinds[kind].append(path)
             size += len(path) + 4
-            if size > RESTATED_BYTES:
+            if size > MAX_SET_WATCHES_BYTES:
                 yield _set_watches(last_zxid, kinds)
                 kinds, size = [[], [], [], [], []], 0
         if size:
             yield _set_watches(last_zxid, kinds)
 
-    def _armed(self) -> Iterator[tuple[int, str]]:
-        """(place in a SetWatches, full path) of every watch: data, exist, child, persistent, recursive."""
+    def _registered_watches(self) -> Iterator[tuple[int, str]]:
+        """Yield (list index, server path) for each watch. The lists are data, exist, child, persistent, recursive."""
         for path in self._watches.paths_of(data=True):
-            yield int(path in self._awaited), self._rooted(path)
+            yield int(path in self._exist_watches), self._server_path(path)
         for path in self._watches.paths_of(data=False):
-            yield 2, self._rooted(path)
+            yield 2, self._server_path(path)
         for kind, mode in ((3, Mode.PERSISTENT), (4, Mode.RECURSIVE)):
-            for path in {path for path, _ in self._watches.standing(mode)}:
-                yield kind, self._rooted(path)
+            for path in {path for path, _ in self._watches.persistent_watches(mode)}:
+                yield kind, self._server_path(path)
 
     # -- reading
 
     async def _read(
-        self, op: int, path: str, watch: Watch | None, response: Message, settle: Settle | None
+        self, op: int, path: str, watch: Watch | None, response: Message, on_response: ResponseCallback | None
     ) -> Any:
-        body = proto.build(schemas.ReadRequest, path=self._full(path), watch=watch is not None)
-        reply = await self._link.call(op, body, reads=True, settle=settle)
+        body = proto.build(schemas.ReadRequest, path=self._checked_server_path(path), watch=watch is not None)
+        reply = await self._link.call(op, body, is_retriable=True, on_response=on_response)
         return response.parse(0, reply)[0]
 
-    def _arm(self, path: str, watch: Watch | None, *, exists: bool = False) -> Settle | None:
-        """What the answer to a read does for its data watch. exists: also when there is no znode."""
+    def _data_watch_callback(
+        self, path: str, watch: Watch | None, *, exists: bool = False
+    ) -> ResponseCallback | None:
+        """Return the callback that registers a data watch when the read's response arrives.
+
+        With `exists`, it also registers the watch if the znode is missing.
+        """
         if watch is None:
             return None
 
-        def settle(error: int) -> None:
+        def on_response(error: int) -> None:
             if not error:
-                self._awaited.discard(path)
+                self._exist_watches.discard(path)
             elif exists and error == NoNode.code:
-                self._awaited.add(path)
+                self._exist_watches.add(path)
             else:
                 return
             self._watches.watch_data(path, watch)
 
-        return settle
+        return on_response
 
     async def get(self, path: str, watch: Watch | None = None) -> tuple[bytes | None, Stat]:
-        with _named(path):
+        with _ErrorPath(path):
             found = await self._read(
-                Op.GET_DATA, path, watch, schemas.GetDataResponse, self._arm(path, watch)
+                Op.GET_DATA, path, watch, schemas.GetDataResponse, self._data_watch_callback(path, watch)
             )
         return found.data, proto.stat_of(found.stat)
 
     async def exists(self, path: str, watch: Watch | None = None) -> Stat | None:
-        settle = self._arm(path, watch, exists=True)
+        on_response = self._data_watch_callback(path, watch, exists=True)
         try:
-            found = await self._read(Op.EXISTS, path, watch, schemas.StatResponse, settle)
+            found = await self._read(Op.EXISTS, path, watch, schemas.StatResponse, on_response)
         except NoNode:
             return None
         return proto.stat_of(found.stat)
 
     async def missing(self, paths: Iterable[str]) -> list[str]:
-        asked = [
+        calls = [
             (
                 path,
-                self._link.begin(
-                    Op.EXISTS, proto.build(schemas.ReadRequest, path=self._full(path)), reads=True
+                self._link.submit(
+                    Op.EXISTS,
+                    proto.build(schemas.ReadRequest, path=self._checked_server_path(path)),
+                    is_retriable=True,
                 ),
             )
             for path in paths
         ]
         found = []
-        for path, call in asked:
+        for path, call in calls:
             try:
-                await self._link.answer(call)
+                await self._link.wait(call)
             except NoNode:
                 found.append(path)
         return found
 
     async def children(self, path: str, watch: Watch | None = None) -> tuple[list[str], Stat]:
-        def settle(error: int) -> None:
+        def on_response(error: int) -> None:
             if not error and watch is not None:
                 self._watches.watch_children(path, watch)
 
-        with _named(path):
-            found = await self._read(Op.GET_CHILDREN2, path, watch, schemas.GetChildren2Response, settle)
+        with _ErrorPath(path):
+            found = await self._read(Op.GET_CHILDREN2, path, watch, schemas.GetChildren2Response, on_response)
         return found.children, proto.stat_of(found.stat)
 
     async def get_acl(self, path: str) -> tuple[tuple[Acl, ...], Stat]:
-        found = await self._ask(Op.GET_ACL, schemas.PathRequest, schemas.GetACLResponse, path, reads=True)
+        found = await self._request(
+            Op.GET_ACL, schemas.PathRequest, schemas.GetACLResponse, path, is_retriable=True
+        )
         return proto.acl_of(found.acl), proto.stat_of(found.stat)
 
     async def sync(self, path: str = "/") -> None:
-        await self._ask(Op.SYNC, schemas.PathRequest, schemas.PathResponse, path, reads=True)
+        await self._request(Op.SYNC, schemas.PathRequest, schemas.PathResponse, path, is_retriable=True)
 
-    async def _ask(
+    async def _request(
         self,
         op: int,
         request: Message,
         response: Message | None,
         path: str,
         *,
-        reads: bool = False,
+        is_retriable: bool = False,
         **values: Any,
     ) -> Any:
-        body = proto.build(request, path=self._full(path), **values)
-        with _named(path):
-            reply = await self._link.call(op, body, reads=reads)
+        body = proto.build(request, path=self._checked_server_path(path), **values)
+        with _ErrorPath(path):
+            reply = await self._link.call(op, body, is_retriable=is_retriable)
         return None if response is None else response.parse(0, reply)[0]
 
-    # -- watches that stay
+    # -- persistent watches
 
     async def add_watch(self, path: str, watch: Watch, *, recursive: bool = False) -> None:
         mode = Mode.RECURSIVE if recursive else Mode.PERSISTENT
 
-        def settle(error: int) -> None:
+        def on_response(error: int) -> None:
             if not error:
-                self._watches.watch_always(path, watch, mode)
+                self._watches.watch_persistent(path, watch, mode)
 
-        body = proto.build(schemas.WatchesRequest, path=self._full(path), type=int(recursive))
-        await self._link.call(Op.ADD_WATCH, body, reads=True, settle=settle)
+        body = proto.build(schemas.WatchesRequest, path=self._checked_server_path(path), type=int(recursive))
+        await self._link.call(Op.ADD_WATCH, body, is_retriable=True, on_response=on_response)
 
     async def remove_watch(self, path: str, watch: Watch) -> None:
-        """The server is told when nobody here watches the path any more."""
         if self._watches.remove(path, watch) and not self._watches.is_watched(path):
             with suppress(NoWatcher):
-                await self._ask(
-                    Op.REMOVE_WATCHES, schemas.WatchesRequest, None, path, reads=True, type=WatcherType.ANY
+                await self._request(
+                    Op.REMOVE_WATCHES,
+                    schemas.WatchesRequest,
+                    None,
+                    path,
+                    is_retriable=True,
+                    type=WatcherType.ANY,
                 )
 
     # -- writing
@@ -369,29 +386,29 @@ class ClientStore:
         check_arguments(Create(path, data, ephemeral, sequential))
         body = proto.build(
             schemas.CreateRequest,
-            path=self._rooted(path),
+            path=self._server_path(path),
             data=data,
             acl=tuple(acl),
             flags=_flags(ephemeral, sequential),
         )
-        with _named(path):
-            reply = await self._link.call(Op.CREATE, body, reads=False)
-        return self._own(schemas.PathResponse.parse(0, reply)[0].path)
+        with _ErrorPath(path):
+            reply = await self._link.call(Op.CREATE, body, is_retriable=False)
+        return self._client_path(schemas.PathResponse.parse(0, reply)[0].path)
 
     async def set(self, path: str, data: bytes | None, version: int = -1) -> Stat:
-        written = await self._ask(
+        written = await self._request(
             Op.SET_DATA, schemas.SetDataRequest, schemas.StatResponse, path, data=data, version=version
         )
         return proto.stat_of(written.stat)
 
     async def set_acl(self, path: str, acl: Sequence[Acl], version: int = -1) -> Stat:
-        written = await self._ask(
+        written = await self._request(
             Op.SET_ACL, schemas.SetACLRequest, schemas.StatResponse, path, acl=tuple(acl), version=version
         )
         return proto.stat_of(written.stat)
 
     async def delete(self, path: str, version: int = -1) -> None:
-        await self._ask(Op.DELETE, schemas.VersionRequest, None, path, version=version)
+        await self._request(Op.DELETE, schemas.VersionRequest, None, path, version=version)
 
     async def multi(self, operations: Iterable[Step]) -> list[str | Stat | None]:
         steps = tuple(operations)
@@ -401,7 +418,7 @@ class ClientStore:
             return []
         check_arguments(Multi(steps))
         body = proto.build_multi([self._step(step) for step in steps])
-        reply = await self._link.call(Op.MULTI, body, reads=False)
+        reply = await self._link.call(Op.MULTI, body, is_retriable=False)
         results = list(proto.read_multi(reply, _RESULTS))
         codes = [result.error if op == Op.ERROR else 0 for op, result in results]
         failed = next((index for index, code in enumerate(codes) if code), None)
@@ -410,7 +427,7 @@ class ClientStore:
         return [self._result(op, result) for op, result in results]
 
     def _step(self, step: Step) -> tuple[int, int, bytes]:
-        path = self._rooted(step.path)
+        path = self._server_path(step.path)
         if isinstance(step, Create):
             flags = _flags(step.ephemeral, step.sequential)
             body = proto.build(schemas.CreateRequest, path=path, data=step.data, acl=step.acl, flags=flags)
@@ -423,11 +440,11 @@ class ClientStore:
 
     def _result(self, op: int, result: Any) -> str | Stat | None:
         if op == Op.CREATE:
-            return self._own(result.path)
+            return self._client_path(result.path)
         return proto.stat_of(result.stat) if op == Op.SET_DATA else None
 
     async def ensure_paths(self, paths: Iterable[str]) -> None:
-        """Looks at all of them, and makes what is missing in one transaction."""
+        """Create the missing znodes, with their parents, in one transaction."""
         wanted: dict[str, None] = {}
         for path in paths:
             check_path(path)
@@ -436,7 +453,7 @@ class ClientStore:
             try:
                 await self.multi([Create(path) for path in missing])
             except MultiError as error:
-                if not isinstance(error.error, NodeExists):  # somebody else made it in between
+                if not isinstance(error.error, NodeExists):  # Another client has just created it.
                     raise
 
 
@@ -450,7 +467,7 @@ _RESULTS: dict[int, Message | None] = {
 
 
 def _set_watches(last_zxid: int, kinds: list[list[str]]) -> tuple[int, bytes]:
-    """The old request where it is enough: servers before 3.6 know no other."""
+    """Build the request. SetWatches2 is used only if necessary, because servers before 3.6 do not support it."""
     data, exist, child, persistent, recursive = kinds
     lists: dict[str, Any] = {"data_watches": data, "exist_watches": exist, "child_watches": child}
     if not persistent and not recursive:
@@ -464,7 +481,7 @@ def _flags(ephemeral: bool, sequential: bool) -> int:
 
 
 def _with_parents(path: str) -> list[str]:
-    """From the top down, without the root."""
+    """Return the path and its ancestors from the top down, without the root."""
     found = []
     while path != "/":
         found.append(path)
@@ -472,8 +489,8 @@ def _with_parents(path: str) -> list[str]:
     return found[::-1]
 
 
-class _named:
-    """An error's code says nothing of the znode: the caller does."""
+class _ErrorPath:
+    """A context manager that adds the path to a ZkError, because a response carries only the code."""
 
     def __init__(self, path: str) -> None:
         self._path = path

@@ -1,18 +1,20 @@
-"""One client on the network: its packets in, its answers out, and the session that it speaks for.
+"""The server's side of one client connection: it reads requests, processes them and sends the responses.
 
-A connection reads a piece of the stream, does every whole request in it at once, and then sends all the answers
-together, when the disk has what they tell. Only then does it read on. So requests of a session are answered in their
-order, a client that sends many before it reads shares one sync among them, and who does not read his answers is not
-read either. What is told during a sync needs the next one, and does not keep back what was told before.
+A connection reads a chunk and processes every complete request in it. It sends the responses together once the transactions
+that they reveal are committed, and only then reads again. Therefore:
 
-Nothing here waits. `on_ready` goes as far as it can, and the connection is called again when there is more to read, when
-the client has taken its answers, or when the disk has them (Server.hold): no request costs a task.
+1. A session's responses are in request order.
+2. Pipelined requests share one fsync.
+3. A client that does not read its responses is not read from either.
 
-Events of watches go the same way out, and so in their right place: they are put among the answers when the
-transaction is done, before any later read can see it.
+A packet that is queued during an fsync waits for the next one, and does not delay the packets before it. Watch events join
+the same queue when their transaction is applied, so they precede any response that reflects the change.
 
-Nothing that a client sends may do more than end its own connection: lengths are judged before anything is allocated
-(wire.framing), a request that cannot be read is answered with MarshallingError, and what waits to be sent is bounded.
+Nothing here blocks, and no request needs a task. `on_ready` proceeds as far as it can. The connection is called again when
+the socket is readable or writable, or when the log has been flushed (`Server.hold`).
+
+Bad input affects only its own connection. Lengths are checked before memory is allocated (wire.framing), a malformed request
+gets MarshallingError, and the send queue is bounded.
 """
 
 from __future__ import annotations
@@ -45,21 +47,27 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-MAX_ANSWERS_BYTES = 1024 * 1024  # of a piece of the stream that are gathered before they are sent
-AHEAD_BYTES = 16 * 1024  # of answers that wait while further requests are done
-MAX_UNSENT_BYTES = 32 * 1024 * 1024  # events and answers for a client that does not read,
-# For all such clients together; beyond it those are closed that have more than their share.
-MAX_UNSENT_BYTES_OF_ALL = 64 * 1024 * 1024
-MAX_GREETING_BYTES = 4096  # of a ConnectRequest: whoever has no session yet buys no memory
-MAX_IDENTITIES = 100  # that one connection may prove to have,
-TURN_S = 0.001  # after so long a connection lets others have a turn, however many requests it has sent
+MAX_RESPONSE_BYTES_PER_TURN = 1024 * 1024  # A turn ends when its responses exceed this size.
+MAX_READ_AHEAD_BYTES = (
+    16 * 1024
+)  # While responses wait, requests are processed only until the queue has this size.
+MAX_UNSENT_BYTES = 32 * 1024 * 1024  # The queue of one client that does not read.
+# The queues of all clients together. Above this, clients with more than an equal share are disconnected.
+MAX_TOTAL_UNSENT_BYTES = 64 * 1024 * 1024
+# The limit for a ConnectRequest, so that a client without a session uses little memory.
+MAX_CONNECT_REQUEST_BYTES = 4096
+MAX_IDENTITIES = 100  # per connection
+TURN_S = 0.001  # After this time a connection yields to the others, even if it has more requests.
 NO_PASSWORD = bytes(16)
 
 
 class Connection:
-    """A client. who: what it has proved to be. session_id: 0 before it has a session.
+    """A client connection.
 
-    tells_zxid: the disk must have this transaction before the client hears anything.
+    Attributes:
+        who: The client's identities, for ACL checks.
+        session_id: 0 until the handshake is complete.
+        tells_zxid: The transaction that must be committed before the queued packets may be sent.
     """
 
     def __init__(self, server: Server, transport: Transport) -> None:
@@ -70,101 +78,104 @@ class Connection:
         self.who: tuple[Identity, ...] = (Identity("ip", self.address.rpartition(":")[0]),)
         self.session_id = 0
         self.timeout_ms = 0
-        self._layout = 0  # of the greeting's answer
+        self._connect_version = 0  # The version of the ConnectResponse.
         self.received = self.sent = 0  # packets
         self.last_zxid = 0
         self.transport = transport
-        self._first: bytes | None = b""  # too few bytes to tell a tool from a client; None: it is a client
-        self._reader = FrameReader(MAX_GREETING_BYTES)
+        # The first bytes, until there are four. None once they have turned out not to be a command.
+        self._first_bytes: bytes | None = b""
+        self._reader = FrameReader(MAX_CONNECT_REQUEST_BYTES)
         self._readable = False
-        self._ended = False  # the client sends nothing more; what it has sent is still to be read
+        self._is_at_eof = False  # The client has shut down its side, but data may remain to be read.
         self._frames: Iterable[bytes] = self._reader
-        self._left = False  # there may be whole requests in them
-        self._ending: bytes | None = None  # the client's last request, which takes several turns
+        self._left = False  # `_frames` may contain complete requests.
+        self._ending: bytes | None = None  # A request to process again in the next turn.
         self._unsent: list[bytes] = []
         self.unsent_bytes = 0
         self.tells_zxid = 0
-        self._later: list[bytes] = []  # told while `_unsent` waited: for one more sync,
-        self._later_zxid = 0  # of this transaction
+        # Packets that were queued while `_unsent` waited, and need the next fsync.
+        self._deferred: list[bytes] = []
+        self._deferred_zxid = 0  # The transaction that they wait for.
         self._is_held = False
-        self._now = 0.0  # when this turn began, or its last request was done
-        self._asked: tuple[float, int] | None = None  # since when how many requests wait for their answers
-        self._over = False  # what is unsent is the last that the client gets
-        self._awaits = False  # another server's answer, before anything else is read (zk/ensemble/servers.py)
+        self._now = 0.0  # When this turn began, or its last request finished.
+        # The start time and number of the requests whose responses are unsent.
+        self._unanswered: tuple[float, int] | None = None
+        self._over = False  # Close the connection once the queue is empty.
+        self._awaits = False  # Reading is paused until the leader responds (zk/ensemble/servers.py).
         self._closed = False
 
     # -- the stream
 
     def on_ready(self, ended: bool = False) -> bool:
-        """There may be something to read, or room to write. True: there is more to do, but it is others' turn."""
+        """Handle a socket that may be readable or writable. Return True if work remains for a later turn."""
         self._readable = True
-        self._ended |= ended
-        return self._go_on(may_read=True)
+        self._is_at_eof |= ended
+        return self._proceed(may_read=True)
 
     def resume(self) -> None:
-        """The disk has what was held back."""
-        if self._go_on(may_read=False):
+        """Continue after the transactions that the queued packets waited for have been committed."""
+        if self._proceed(may_read=False):
             self.transport.again()
 
-    def _go_on(self, may_read: bool) -> bool:
-        """As far as it can. True: there is more to do, but it is others' turn."""
+    def _proceed(self, may_read: bool) -> bool:
+        """Proceed as far as possible, and close the connection on an error. Return True if work remains."""
         if self._closed:
             return False
         try:
-            return self._take_turn(may_read)
+            return self._run_turn(may_read)
         except (OSError, FrameError, WireError, struct.error):
             self.hang_up()
         except Exception:
-            logger.exception("the connection of %s ended by an error of ours", self.address)
+            logger.exception("Closing the connection from %s after an internal error", self.address)
             self.hang_up()
         return False
 
-    def _take_turn(self, may_read: bool) -> bool:
+    def _run_turn(self, may_read: bool) -> bool:
         self._now = trio.current_time()
-        turn_ends = self._now + TURN_S
+        turn_deadline = self._now + TURN_S
         while True:
             if not self._unsent or self._send():
                 if self._over:
                     self.hang_up()
                 if self._closed or self._awaits or not (self._left or self._readable):
                     return False
-            elif self._over or self._awaits or not self._left or self.unsent_bytes > AHEAD_BYTES:
+            elif self._over or self._awaits or not self._left or self.unsent_bytes > MAX_READ_AHEAD_BYTES:
                 return False
             if not may_read:
                 return True
             if self._left or self._receive():
-                self._left = self.session_id != 0 and self._answer_all(turn_ends)
+                self._left = self.session_id != 0 and self._process_requests(turn_deadline)
                 may_read = not self._left
 
     def _receive(self) -> bool:
-        """False: nothing has come. Raises: OSError, FrameError, WireError."""
+        """Read one chunk, and return False if there was none. Raise OSError, FrameError or WireError."""
         data = self.transport.receive(RECEIVE_BYTES)
         if not data:
             self._readable = False
             if data is not None:
                 self.hang_up()
             return False
-        if len(data) < RECEIVE_BYTES and not self._ended:
-            self._readable = False  # what comes after a short read is announced anew
+        if len(data) < RECEIVE_BYTES and not self._is_at_eof:
+            self._readable = False  # After a short read, the poller reports new data again.
         if self.session_id:
             self._frames = self._reader.cut(data)
         else:
-            self._greet(data)
+            self._handle_first_bytes(data)
         return True
 
-    def _greet(self, data: bytes) -> None:
-        """The first packet is a ConnectRequest, or four letters of a tool that wants to know something."""
-        if self._first is not None:
-            data = self._first + data
+    def _handle_first_bytes(self, data: bytes) -> None:
+        """Handle the first bytes, which are a ConnectRequest or a four-letter command."""
+        if self._first_bytes is not None:
+            data = self._first_bytes + data
             if len(data) < 4:
-                self._first = data
+                self._first_bytes = data
                 return
             response = fourletter.respond(self.server, data[:4])
             if response is not None:
                 self.tell(response.encode())
                 self._over = True
                 return
-            self._first = None
+            self._first_bytes = None
         self._reader.feed(data)
         frame = next(iter(self._reader), None)
         if frame is not None:
@@ -172,30 +183,33 @@ class Connection:
             self._reader.limit = self.server.limits.max_packet_bytes
 
     def hang_up(self) -> None:
-        """Ends the connection. The session goes on."""
+        """Close the connection. The session stays alive."""
         if not self._closed:
             self._closed = True
             self.transport.close()
-            self.server.forget(self)
+            self.server.remove_connection(self)
 
     def session_ended(self) -> None:
-        """The session is over. The client hears of it when it comes back, or by the answer if it wished so."""
+        """Close the connection of a session that has ended, unless its last response is still to be sent.
+
+        The client learns of an expiry when it reconnects.
+        """
         if not self._over:
             self.hang_up()
 
     @property
     def unsent(self) -> int:
-        """Packets that wait to be sent."""
-        return len(self._unsent) + len(self._later)
+        """The number of queued packets."""
+        return len(self._unsent) + len(self._deferred)
 
     # -- the session
 
     def _connect(self, frame: bytes) -> None:
-        """Gives the client a new session, or its former one back. Raises: WireError."""
+        """Handle a ConnectRequest by creating or resuming a session. Raise WireError."""
         request, end = schemas.ConnectRequest.parse(0, frame)
-        self._layout = int(end < len(frame))
+        self._connect_version = int(end < len(frame))
         if request.last_zxid_seen > self.database.tree.zxid:
-            raise WireError("the client has seen more than we have: it must look for another server")
+            raise WireError("the client has seen a higher zxid than this server, and must try another")
         if not request.session_id:
             limits = self.server.limits
             self.timeout_ms = negotiated_timeout_ms(
@@ -223,7 +237,7 @@ class Connection:
         self.welcome(session_id)
 
     def welcome(self, session_id: int) -> None:
-        """Tells the client its session; 0: the one that it had is over."""
+        """Send the ConnectResponse. A session ID of 0 tells the client that its session has expired."""
         if session_id:
             self.session_id = session_id
             self.server.attach(self)
@@ -231,7 +245,7 @@ class Connection:
             self._over = True
         response = proto.build(
             schemas.ConnectResponse,
-            self._layout,
+            self._connect_version,
             timeout_ms=self.timeout_ms if session_id else 0,
             session_id=session_id,
             password=self.server.password(session_id) if session_id else NO_PASSWORD,
@@ -240,40 +254,42 @@ class Connection:
 
     # -- requests
 
-    def _answer_all(self, turn_ends: float) -> bool:
-        """Does the requests that have come whole. True: there may be more, but it is others' turn."""
-        began = self._now
-        self.database.sessions.touch(self.session_id, int(began * 1000))
-        before, is_others_turn = self.received, False
+    def _process_requests(self, turn_deadline: float) -> bool:
+        """Process the complete requests until the turn ends. Return True if some may remain."""
+        started_at = self._now
+        self.database.sessions.touch(self.session_id, int(started_at * 1000))
+        before, must_yield = self.received, False
         frames, self._frames = self._frames, self._reader
         if self._ending is not None:
             frames, self._ending = chain((self._ending,), frames), None
         for frame in frames:
             self._answer(frame)
             self._now = trio.current_time()
-            is_others_turn = (
-                self.unsent_bytes > MAX_ANSWERS_BYTES or self._now >= turn_ends or self._ending is not None
+            must_yield = (
+                self.unsent_bytes > MAX_RESPONSE_BYTES_PER_TURN
+                or self._now >= turn_deadline
+                or self._ending is not None
             )
-            if is_others_turn or self._over:
+            if must_yield or self._over:
                 break
         if self.received > before:
-            began, earlier = self._asked or (began, 0)
-            self._asked = (began, earlier + self.received - before)
-        return is_others_turn
+            started_at, earlier = self._unanswered or (started_at, 0)
+            self._unanswered = (started_at, earlier + self.received - before)
+        return must_yield
 
     def _answer(self, frame: bytes) -> None:
-        """Raises: struct.error for less than a header."""
+        """Process one request and queue its response. Raise struct.error if it is shorter than a header."""
         self.received += 1
         xid, op = proto.REQUEST_HEADER.unpack_from(frame)
         error, body = 0, b""
-        row = TABLE.get(op)
+        handler = TABLE.get(op)
         try:
-            if row is not None:
-                body = row.handle(self, xid, parsed(row.request, frame))
+            if handler is not None:
+                body = handler.handle(self, xid, parsed(handler.request, frame))
             elif op == Op.AUTH:
                 self._authenticate(frame)
             elif op == Op.CLOSE_SESSION:
-                if self.database.expiry.shorten(self.session_id):
+                if self.database.expiry.delete_ephemeral_batch(self.session_id):
                     self._ending = frame
                     self.received -= 1
                     return
@@ -283,8 +299,8 @@ class Connection:
                 self._over = True
                 raise Unimplemented if op != Op.SASL else AuthFailed
         except SessionMoved:
-            # Whoever has it now may be a connection that was given up long ago, and came late. A client that lives comes
-            # back, and has the session again. (FinalRequestProcessor)
+            # The session's owner may be an abandoned connection whose handshake arrived late. Closing this connection makes
+            # a live client reconnect and reclaim the session, as in FinalRequestProcessor.
             self._over = True
             self.hang_up()
             return
@@ -298,18 +314,18 @@ class Connection:
         self.tell(proto.reply_packet(xid, self.last_zxid, error, body))
 
     def submit(self, operation: Operation, xid: int) -> Applied:
-        """Writes something for the client. Raises: ZkError."""
+        """Execute a write on behalf of the client. Raise ZkError."""
         return self.database.submit(operation, self.session_id, xid, self.who)
 
     def _authenticate(self, frame: bytes) -> None:
-        """Raises: AuthFailed, and the connection ends."""
+        """Add the identity of an AuthPacket. On failure, raise AuthFailed and close after the response."""
         request, _ = schemas.AuthPacket.parse(0, frame, proto.REQUEST_HEADER.size)
-        shown = (request.auth or b"").decode(errors="replace")
-        if len(shown) > MAX_CREDENTIAL_LENGTH or len(self.who) > MAX_IDENTITIES:
+        credential = (request.auth or b"").decode(errors="replace")
+        if len(credential) > MAX_CREDENTIAL_LENGTH or len(self.who) > MAX_IDENTITIES:
             self._over = True
-            raise AuthFailed(None, "nobody is so many")
-        if request.scheme == "digest" and ":" in shown:
-            identity = Identity("digest", digest_id(shown))
+            raise AuthFailed(None, "the credential is too long, or the client has too many identities")
+        if request.scheme == "digest" and ":" in credential:
+            identity = Identity("digest", digest_id(credential))
             if hmac.compare_digest(identity.id.encode(), (self.server.super_digest or "").encode()):
                 identity = Identity("super", "")
         elif request.scheme == "x509" and self.who[0].scheme == "x509":
@@ -318,55 +334,55 @@ class Connection:
             identity = next(known for known in self.who if known.scheme == "ip")
         else:
             self._over = True
-            raise AuthFailed(None, f"{request.scheme} is no way to authenticate here")
+            raise AuthFailed(None, f"the authentication scheme {request.scheme} is not supported")
         if identity not in self.who:
             self.who = (*self.who, identity)
 
-    # -- answers and events
+    # -- responses and events
 
     def tell(self, packet: bytes) -> None:
-        """Puts a packet behind those that wait to be sent."""
+        """Append a packet to the send queue."""
         if self._closed:
             return
         zxid = self.database.tree.zxid
         self.unsent_bytes += len(packet)
         self.server.unsent_bytes += len(packet)
-        if self._later or (self._is_held and zxid > self.tells_zxid):
-            self._later.append(packet)
-            self._later_zxid = zxid
+        if self._deferred or (self._is_held and zxid > self.tells_zxid):
+            self._deferred.append(packet)
+            self._deferred_zxid = zxid
         else:
             self._unsent.append(packet)
             self.tells_zxid = zxid
 
-    def tell_event(self, packet: bytes) -> None:
-        """As `tell`, from outside: sees to it that it is sent."""
+    def send_event(self, packet: bytes) -> None:
+        """Queue a watch event, and schedule its delivery, because no request of this client is in progress."""
         self.tell(packet)
-        share = MAX_UNSENT_BYTES_OF_ALL // max(len(self.server.connections), 1)
-        is_full = self.server.unsent_bytes > MAX_UNSENT_BYTES_OF_ALL
+        share = MAX_TOTAL_UNSENT_BYTES // max(len(self.server.connections), 1)
+        is_full = self.server.unsent_bytes > MAX_TOTAL_UNSENT_BYTES
         if self.unsent_bytes > MAX_UNSENT_BYTES or (is_full and self.unsent_bytes > share):
-            self.hang_up()  # the session lives on, and is told what it missed when it comes back
+            self.hang_up()  # The session survives, and SetWatches recovers the missed events.
         elif not self._closed:
             self._is_held = True
             self.server.hold(self)
 
     def _send(self) -> bool:
-        """True: everything told has been sent. Raises: OSError."""
+        """Send the packets that may be sent, and return True if none remain. Raise OSError."""
         while self.database.settled_zxid >= self.tells_zxid:
-            if self._is_held:  # it waited for our disk
+            if self._is_held:  # The wait for the disk must not count against the session.
                 self._is_held = False
                 self.database.sessions.touch(self.session_id, int(self._now * 1000))
             if not self._send_all():
                 return False
-            if not self._later:
+            if not self._deferred:
                 return True
-            self._unsent, self._later = self._later, []
-            self.tells_zxid = self._later_zxid
+            self._unsent, self._deferred = self._deferred, []
+            self.tells_zxid = self._deferred_zxid
         self._is_held = True
         self.server.hold(self)
         return False
 
     def _send_all(self) -> bool:
-        """False: the client takes no more now. Raises: OSError."""
+        """Write `_unsent` to the socket, and return False if its buffer is full. Raise OSError."""
         while self._unsent:
             data = self._unsent[0] if len(self._unsent) == 1 else b"".join(self._unsent)
             count = self.transport.send([data], len(data))
@@ -380,8 +396,8 @@ class Connection:
             if count < len(data):
                 self._unsent.append(data[count:])
                 self.sent -= 1
-        if self._asked is not None:
-            began, count = self._asked
-            self._asked = None
-            self.server.latency.add(self._now - began, count)
+        if self._unanswered is not None:
+            started_at, count = self._unanswered
+            self._unanswered = None
+            self.server.latency.add(self._now - started_at, count)
         return True

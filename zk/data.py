@@ -1,7 +1,6 @@
-"""The values that everyone who talks about znodes shares: Stat, access control lists, watch events, paths.
+"""The value types of ZooKeeper's data model: Stat, ACLs, watch events and paths (zookeeper.jute, ZooDefs).
 
-All are in ZooKeeper's terms (zookeeper.jute, ZooDefs), so that they mean the same in this process, on the
-wire and on disk.
+They have the same meaning in memory, on the wire and on disk.
 """
 
 from __future__ import annotations
@@ -15,23 +14,23 @@ MAX_PACKET_BYTES = 0xFFFFF  # jute.maxbuffer
 
 
 class Stat(NamedTuple):
-    """What ZooKeeper tells of a znode beside its data, in the order of the wire. Times are ms since 1970."""
+    """The metadata of a znode, with the fields in wire order. Times are milliseconds since the epoch."""
 
-    czxid: int  # transaction that created it
-    mzxid: int  # transaction that last wrote its data
-    ctime: int  # ms
-    mtime: int  # ms
-    version: int  # writes of its data
-    cversion: int  # creates and deletes of children
-    aversion: int  # writes of its ACL
-    ephemeral_owner: int  # session that it dies with; 0: persistent
-    data_length: int  # bytes; 0 also for no data at all
+    czxid: int  # The transaction that created the znode.
+    mzxid: int  # The transaction that last set its data.
+    ctime: int
+    mtime: int
+    version: int  # The number of changes to its data.
+    cversion: int  # The number of children created and deleted.
+    aversion: int  # The number of changes to its ACL.
+    ephemeral_owner: int  # The owning session, or 0 if the znode is persistent.
+    data_length: int  # Also 0 if the data is null.
     num_children: int
-    pzxid: int  # transaction that last created or deleted a child
+    pzxid: int  # The transaction that last created or deleted a child.
 
 
 class Perms:
-    """Bits of Acl.perms."""
+    """The bits of `Acl.perms`."""
 
     READ = 1
     WRITE = 2
@@ -42,7 +41,7 @@ class Perms:
 
 
 class Acl(NamedTuple):
-    """Who (scheme, id) may do what (bits of Perms) with one znode; its children have lists of their own."""
+    """An ACL entry, which grants `perms` to an identity. Children do not inherit it."""
 
     perms: int
     scheme: str
@@ -52,30 +51,30 @@ class Acl(NamedTuple):
 OPEN_ACL_UNSAFE: tuple[Acl, ...] = (Acl(Perms.ALL, "world", "anyone"),)
 READ_ACL_UNSAFE: tuple[Acl, ...] = (Acl(Perms.READ, "world", "anyone"),)
 
-CONTAINER_OWNER = -1 << 63  # Stat.ephemeral_owner of a container
+CONTAINER_OWNER = -1 << 63  # The `ephemeral_owner` of a container.
 MAX_TTL_MS = (1 << 40) - 1
-_TTL_OWNER = -1 << 56  # of a znode with a TTL: this, and the ms in the low 40 bits
+_TTL_OWNER = -1 << 56  # The `ephemeral_owner` of a TTL znode, whose low 40 bits are the TTL in ms.
 
 
 def ttl_owner(ttl_ms: int) -> int:
-    """Stat.ephemeral_owner of a znode that goes when it has had no child and no write for so long. (EphemeralType)"""
+    """Return the `ephemeral_owner` that encodes a TTL (EphemeralType)."""
     return _TTL_OWNER | ttl_ms
 
 
 def ttl_of(owner: int) -> int:
-    """The TTL in ms that an ephemeral_owner says; 0: it says none."""
+    """Return the TTL in milliseconds that an `ephemeral_owner` encodes, or 0 if it encodes none."""
     return owner & MAX_TTL_MS if owner < 0 and owner >> 40 == _TTL_OWNER >> 40 else 0
 
 
 def is_session(owner: int) -> bool:
-    """Whether an ephemeral_owner is a session, with which the znode goes."""
+    """Return whether an `ephemeral_owner` is a session ID, as opposed to 0, a container or a TTL."""
     return owner > 0 or (owner < 0 and owner != CONTAINER_OWNER and not ttl_of(owner))
 
 
 class EventType(enum.IntEnum):
-    """Watcher.Event.EventType."""
+    """ZooKeeper's Watcher.Event.EventType."""
 
-    NONE = -1  # nothing about a znode: the session's state changed
+    NONE = -1  # The session's state changed.
     NODE_CREATED = 1
     NODE_DELETED = 2
     NODE_DATA_CHANGED = 3
@@ -83,7 +82,7 @@ class EventType(enum.IntEnum):
 
 
 class KeeperState(enum.IntEnum):
-    """Watcher.Event.KeeperState, as far as it is used."""
+    """The values of ZooKeeper's Watcher.Event.KeeperState that are used here."""
 
     DISCONNECTED = 0
     SYNC_CONNECTED = 3
@@ -92,7 +91,7 @@ class KeeperState(enum.IntEnum):
 
 
 class WatchEvent(NamedTuple):
-    """What a watch is told. zxid: the transaction that did it (-1: none, the event is about the session)."""
+    """A watch notification. `zxid` is the transaction that caused it, or -1 for a change of the session's state."""
 
     type: EventType
     path: str | None
@@ -104,32 +103,29 @@ _ILLEGAL_RANGES = (("\0", "\x1f"), ("\x7f", "\x9f"), ("\ud800", "\uf8ff"), ("\uf
 
 
 def check_path(path: str) -> None:
-    """Raises BadArguments, with the reason, unless `path` is "/" or "/a/b/c". (ZooKeeper's
-    PathUtils.validatePath)
-    """
+    """Raise BadArguments unless `path` is a valid absolute znode path (PathUtils.validatePath)."""
     if path == "/":
         return
     if not path.startswith("/"):
-        raise BadArguments(path, f"{path!r} is no znode path: it must start with /")
+        raise BadArguments(path, f"{path!r} is not a valid znode path: it must start with /")
     if path.endswith("/"):
-        raise BadArguments(path, f"{path!r} is no znode path: it must not end with /")
+        raise BadArguments(path, f"{path!r} is not a valid znode path: it must not end with /")
     closed = path + "/"
     for illegal in ("//", "/./", "/../"):
         if illegal in closed:
-            raise BadArguments(path, f"{path!r} is no znode path: {illegal!r} is not allowed")
+            raise BadArguments(path, f"{path!r} is not a valid znode path: {illegal!r} is not allowed")
     if not (path.isascii() and path.isprintable()):
         _check_characters(path)
 
 
 def _check_characters(path: str) -> None:
-    """ZooKeeper looks at UTF-16 units, where characters above U+FFFF are pairs of surrogates and so refused
-    too.
-    """
+    """Reject illegal characters. ZooKeeper checks UTF-16 units, so it also rejects everything above U+FFFF."""
     for position, character in enumerate(path):
         if character > "\uffff" or any(low <= character <= high for low, high in _ILLEGAL_RANGES):
-            raise BadArguments(path, f"{path!r} is no znode path: {character!r} at {position} is not allowed")
+            raise BadArguments(
+                path, f"{path!r} is not a valid znode path: {character!r} at {position} is not allowed"
+            )
 
 
 def parent_of(path: str) -> str:
-    """ "/a/b" -> "/a"; "/a" -> "/"."""
     return path[: path.rindex("/")] or "/"

@@ -1,30 +1,26 @@
-"""The znodes of one directory: the tree in memory, its transactions on disk, and everybody who has a session.
+"""The znodes of one data directory: the tree in memory, the transaction log and the sessions (ZKDatabase).
 
-A write is decided, written to the log, applied and told to the observers in one go without an await, so that
-writes need no lock and a failed one (a full disk: StorageError) has changed nothing. Then who wrote it waits
-until the disk has it. Whoever waits first syncs in a thread, for all that was written until then; who comes
-meanwhile is in the next round. So any number of concurrent writes share the syncs, and the log is always
-synced in its order.
+A write is validated, appended to the log, applied and announced to the observers without an `await` in between. So writes
+need no lock, and a failed one (StorageError on a full disk) changes nothing. The writer then waits for an fsync. The first
+waiter runs it in a thread for everything written so far, and later waiters share the next one (group commit). The log is
+therefore always flushed in order.
 
-    sync="always"      a write is done when it would survive the machine
-    sync="background"  a write is done when it would survive the process; `run` syncs soon after
+    sync="always"      a write completes when it would survive a power failure
+    sync="background"  a write completes when it would survive a process crash, and `run` flushes soon after
 
-`sync` may be set at any time. A broker starts with "background", since nothing is acknowledged to anyone
-before it is ready, and waiting for the disk is a good part of its start; the first write that waits covers
-everything before.
+`sync` may change at any time. A broker starts with "background", because it acknowledges nothing before it is ready and the
+fsyncs would be a large part of its startup. The first write that waits flushes all earlier ones.
 
-If a sync fails, nobody knows any more what the disk has (Linux may drop the pages and report the next sync as
-good). Then the database closes: writes that wait fail with ConnectionLoss, later ones with SessionExpired, and
-the observers are told. A sync that only finds no file descriptor for a directory is tried again.
+After a failed fsync the content of the disk is unknown: Linux may drop the dirty pages and let the next fsync succeed. So
+the database closes and notifies its observers. Waiting writes fail with ConnectionLoss, and later ones with SessionExpired.
+Only an fsync that lacked a file descriptor for a directory is retried.
 
-Sessions in this process come from `connect` (zk/embedded.py), those over the network from zk/server.py; all see
-one tree. Opening first ends, as transactions of the log, the sessions that former processes held in themselves:
-so their ephemeral znodes never stand in the way of their successor. Sessions of network clients go on, and have
-a whole timeout to come back.
+In-process sessions (`connect`, zk/embedded.py) and network sessions (zk/server.py) see the same tree. Opening the database
+logs the end of earlier processes' in-process sessions, so that their ephemeral znodes never block a successor. Network
+sessions survive a restart, and get a full timeout to reconnect.
 
-`run` is to be started by the owner in a nursery of its own: it syncs in the background, ends sessions whose time
-is up, and takes snapshots, in a thread and from a copy of the dict. Without it everything else works, but the
-log grows until `close`.
+The owner should start `run`, which flushes in the background, expires sessions and takes snapshots. Everything else works
+without it, but the log then grows until `close`.
 """
 
 from __future__ import annotations
@@ -55,24 +51,26 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# Changes of znodes, of which a transaction may have thousands: replaying them takes 0.01 to 0.06 s.
+# The znode changes between snapshots; one multi may have thousands. Replaying this many takes 0.01 to 0.06 s.
 SNAPSHOT_EVERY = 1_000
-SNAPSHOT_SHARE = 4  # nor before a quarter of the znodes' number: snapshots stay cheap beside the writes
-# Between two: thousands of partitions that are created at once cost one or two snapshots, not ten.
+# A snapshot also waits for changes worth a quarter of the tree's size, so that its cost per write stays small.
+SNAPSHOT_TREE_DIVISOR = 4
+# The minimum time between snapshots, so that creating thousands of partitions causes one or two, not ten.
 SNAPSHOT_PAUSE_S = 1.0
-SYNC_AGAIN_S = 0.1  # after there was no file descriptor
-SNAPSHOT_ON_CLOSE = 500  # a clean stop takes one so that the next start replays next to nothing
-# What the log says of our sessions, for a ZooKeeper that reads it; here they do not expire.
+SYNC_RETRY_S = 0.1  # The delay before retrying an fsync that lacked a file descriptor.
+# A clean shutdown takes a snapshot if startup would have to replay this many changes.
+SNAPSHOT_ON_CLOSE = 500
+# The timeout logged for in-process sessions. They never expire here, but a ZooKeeper that reads the log needs one.
 SESSION_TIMEOUT_MS = 18_000
 
 Sync = Literal["always", "background"]
 RunBlocking = Callable[[Callable[[], None]], Awaitable[None]]
 StartBlocking = Callable[[Callable[[], None], Callable[[OSError | None], None]], None]
-"""Has a function called in some thread, and then, on the loop, another one with its error."""
+"""Runs the first function in a thread, then calls the second on the event loop with its error or None."""
 
 
 class Statistics(NamedTuple):
-    """A snapshot of the database's numbers. Counters count from the opening on."""
+    """The current sizes, and counters since the database was opened."""
 
     zxid: int
     durable_zxid: int
@@ -87,20 +85,20 @@ class Statistics(NamedTuple):
 
 
 class Observer(Protocol):
-    """Somebody who has sessions with the database. Neither call may wait, raise, or write."""
+    """A listener for changes of the database. Its methods must not block, raise or write."""
 
     def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
-        """A transaction has been done; all are told, in their order. It may not be durable yet."""
+        """Handle a transaction that has been applied but may not be durable yet. Calls are in zxid order."""
 
     def synced(self) -> None:
-        """The disk has more than before: `durable_zxid` tells how much."""
+        """Handle an increase of `durable_zxid` or `settled_zxid`."""
 
     def database_closed(self) -> None:
-        """Nothing can be done any more."""
+        """Handle the end of the database, after which no operation succeeds."""
 
 
 class Database:
-    """The znodes of a directory that is this process's alone. Make one with `open`."""
+    """A data directory that this process has locked. Create one with `open`."""
 
     def __init__(
         self,
@@ -113,29 +111,29 @@ class Database:
     ) -> None:
         self.sync: Sync = "always"
         self.recovery = recovery
-        self.found_zxid = storage.last_zxid  # the last transaction of former processes
-        self.ended_sessions: tuple[int, ...] = ()  # of former processes, ended when this one opened
+        self.found_zxid = storage.last_zxid  # The last transaction of earlier processes.
+        self.ended_sessions: tuple[int, ...] = ()  # The sessions that opening closed.
         self.snapshot_every = SNAPSHOT_EVERY
-        self.failure: OSError | None = None  # why the database closed by itself; None if it did not
-        self.on_write_error: Callable[[OSError], None] = lambda error: None  # An append has failed.
+        self.failure: OSError | None = None  # The error that closed the database, if one did.
+        self.on_write_error: Callable[[OSError], None] = lambda error: None  # Called when an append fails.
         self.durable_zxid = 0 if storage.is_dirty else storage.last_zxid
-        # Clients may hear of what was written up to here: the disk has it, or, of a member of an ensemble, a majority.
+        # Clients may see transactions up to here: they are flushed or, in an ensemble, committed by a majority.
         self.settled_zxid = self.durable_zxid
         self.is_member = False
-        self._settling = trio.Event()  # set when a member's `settled_zxid` has changed
+        self._committed = trio.Event()  # Set when `settle` is called.
         self.tree = tree
         self.sessions = sessions
         self.storage = storage
         self.now_ms = now_ms
         self._observers: dict[Observer, None] = {}
         self._closed = trio.Event()
-        self._told_zxid = -1  # `durable_zxid` when a line has told that a sync has to wait
-        self._released = False  # the directory is given back, or about to be
-        self._syncing: trio.Event | None = None  # set when the sync under way has ended
-        self._snapshotting: trio.Event | None = None  # likewise for the snapshot
-        self._threads = trio.CapacityLimiter(2)  # a sync and a snapshot wait for nobody else's threads
+        self._warned_zxid = -1  # `durable_zxid` at the last warning about a postponed fsync.
+        self._is_closing = False  # `close` has been called.
+        self._syncing: trio.Event | None = None  # Set when the running fsync ends.
+        self._snapshotting: trio.Event | None = None  # Set when the running snapshot ends.
+        self._threads = trio.CapacityLimiter(2)  # An fsync and a snapshot never wait for other threads.
         self.run_blocking = run_blocking or self._in_thread
-        self._work = trio.Event()  # wakes `run`
+        self._work = trio.Event()  # Wakes `run`.
         self.expiry = Expiry(self)
         self._writes = self._syncs = self._snapshots = self._snapshot_failures = 0
 
@@ -158,16 +156,22 @@ class Database:
         lock: FileLock | None = None,
         log_directory: str | None = None,
     ) -> Database:
-        """Opens or makes the database in `directory` and ends the sessions of former processes. Synchronous, and
-        waits for no disk.
+        """Open or create the database, and close the in-process sessions of earlier processes.
 
-        now_ms: wall clock, for ctime, mtime and session ids.
-        run_blocking: how to wait for the disk without holding up the loop; None: in a thread.
-        reserve_bytes: to be kept for a disk that is full.
-        first: called before anything is written, and may do so; it may raise what this does.
-        is_member: of an ensemble (zk/ensemble), which decides together what is written: nothing is, before a leader says so.
-        replayed: called with the transactions behind the last snapshot. lock: from `Storage.hand_over`.
-        Raises: DirectoryInUse, ForeignDirectory, CorruptStore; StorageError, OSError.
+        This is synchronous, and does not wait for the log to be flushed.
+
+        Args:
+            now_ms: The wall clock, for ctime, mtime and session IDs.
+            run_blocking: Runs blocking file operations. The default uses a worker thread.
+            reserve_bytes: The disk space to set aside for writes on a full disk.
+            first: Called before any other write. It may write, and may raise the same errors as this method.
+            is_member: The server is part of an ensemble (zk/ensemble), so it writes nothing until a leader tells it to.
+            replayed: Called with each transaction after the latest snapshot.
+            lock: The directory's lock, from `Storage.hand_over`.
+            log_directory: ZooKeeper's dataLogDir; None keeps the log in `directory`.
+
+        Raises:
+            DirectoryInUse, ForeignDirectory, CorruptStore, StorageError, OSError: The directory cannot be used.
         """
         database = cls._load(
             files, directory.rstrip("/") or "/", log_directory, now_ms, run_blocking, replayed, lock
@@ -189,16 +193,19 @@ class Database:
         return database
 
     def end_left_behind(self, all_of_them: bool = False) -> None:
-        """Ends the sessions that former processes held in themselves, and those that had ended in portions. all_of_them: and
-        those of network clients, who cannot take them up again.
+        """Close earlier processes' in-process sessions, and delete the ephemerals of closed sessions.
 
-        Raises: StorageError.
+        Args:
+            all_of_them: Also close the network sessions, for callers whose clients cannot resume them.
+
+        Raises:
+            StorageError: The log cannot be written.
         """
         self.ended_sessions = tuple(
             [each for each in self.sessions.ids() if all_of_them or is_embedded(each)]
         )
-        left_behind = self.tree.ephemerals.keys() - self.sessions.ids()
-        for session_id in (*self.ended_sessions, *left_behind):
+        orphaned = self.tree.ephemerals.keys() - self.sessions.ids()
+        for session_id in (*self.ended_sessions, *orphaned):
             self.submit(CloseSession(), session_id)
 
     @classmethod
@@ -218,9 +225,9 @@ class Database:
             try:
                 tree.load(snapshot.zxid, snapshot.nodes)
             except KeyError as error:
-                raise CorruptStore(f"{directory}: in its snapshot {error} has no parent") from None
+                raise CorruptStore(f"{directory}: the znode {error} in the snapshot has no parent") from None
             for session_id, timeout_ms in snapshot.sessions.items():
-                sessions.add(session_id, timeout_ms, 0)  # `run` gives them their time
+                sessions.add(session_id, timeout_ms, 0)  # `run` starts the timeout.
 
         def apply(txn: Txn) -> None:
             tree.apply(txn)
@@ -234,19 +241,19 @@ class Database:
     # -- sessions
 
     def connect(self) -> EmbeddedStore:
-        """A new session in this process. Raises: StorageError, SessionExpired."""
+        """Return a store with a new in-process session. Raise StorageError or SessionExpired."""
         from zk.embedded import EmbeddedStore
 
         return EmbeddedStore(self)
 
     def begin_session(self) -> int:
-        """The id of a new session in this process, which lasts until a CloseSession."""
+        """Create an in-process session, which lasts until a CloseSession, and return its ID."""
         session_id = self.sessions.next_id(EMBEDDED_SERVER_ID, self.now_ms())
         self.submit(CreateSession(SESSION_TIMEOUT_MS), session_id)
         return session_id
 
     def begin_network_session(self, server_id: int, timeout_ms: int) -> int:
-        """The id of a new session that ends when it has not been touched for `timeout_ms`."""
+        """Create a session that expires after `timeout_ms` without a touch, and return its ID."""
         session_id = self.sessions.next_id(server_id, self.now_ms())
         self.submit(CreateSession(timeout_ms), session_id)
         self.sessions.touch(session_id, monotonic_ms())
@@ -262,17 +269,20 @@ class Database:
     # -- writing
 
     def check_open(self) -> None:
-        """Raises: SessionExpired."""
+        """Raise SessionExpired if the database is closed."""
         if self._closed.is_set():
             raise SessionExpired(None, "the store is closed" + (f": {self.failure}" if self.failure else ""))
 
     def submit(
         self, operation: Operation, session_id: int, cxid: int = 0, who: Identities | None = None
     ) -> Applied:
-        """Decide, append, apply, tell: no await, so nothing comes in between. It is durable when `wait_durable`
-        of `tree.zxid` returns.
+        """Validate, log and apply an operation atomically. `wait_durable(tree.zxid)` then waits for its fsync.
 
-        who: whose rights are to be looked at; None: nobody's. Raises: ZkError, and nothing has changed.
+        Args:
+            who: The client's identities. None skips the ACL checks.
+
+        Raises:
+            ZkError: The operation failed and changed nothing.
         """
         self.check_open()
         return self._write(operation, session_id, cxid, who)
@@ -283,7 +293,7 @@ class Database:
         return self.accept(decide(self.tree, operation, session_id, self.now_ms(), cxid, who))
 
     def accept(self, txn: Txn) -> Applied:
-        """Does what is decided: here, or by the leader of an ensemble. Raises: StorageError, BadArguments."""
+        """Log and apply a transaction that this server or its leader prepared. Raise StorageError or BadArguments."""
         try:
             self.storage.append(txn)
         except OSError as error:
@@ -294,7 +304,7 @@ class Database:
         applied = self.tree.apply(txn)
         self.sessions.apply(txn, 0)
         self._writes += 1
-        if self.sync == "background" or self._wants_snapshot():
+        if self.sync == "background" or self._is_snapshot_due():
             self._work.set()
         for observer in tuple(self._observers):
             observer.applied(txn, applied.events)
@@ -303,15 +313,15 @@ class Database:
     # -- durability
 
     async def wait_written(self) -> None:
-        """What a write in this process waits for, by `sync`. Raises: ConnectionLoss."""
+        """Wait until an in-process write is as durable as `sync` demands. Raise ConnectionLoss."""
         if self.sync == "always":
             await self.wait_durable(self.tree.zxid)
 
     async def wait_durable(self, zxid: int) -> None:
-        """Returns when the disk has everything up to `zxid`. Raises: ConnectionLoss."""
+        """Wait until the log is flushed up to `zxid`. Raise ConnectionLoss if an fsync fails."""
         while self.durable_zxid < zxid:
             if self.failure is not None:
-                raise ConnectionLoss(None, f"the log could not be synced: {self.failure}")
+                raise ConnectionLoss(None, f"the transaction log could not be flushed: {self.failure}")
             if self._syncing is not None:
                 await self._syncing.wait()
             else:
@@ -321,16 +331,16 @@ class Database:
         await trio.to_thread.run_sync(work, limiter=self._threads)
 
     async def _sync_once(self) -> None:
-        """One sync, for all that is written when it begins."""
-        await trio.lowlevel.checkpoint_if_cancelled()  # from here on a cancel does not come through
+        """Run one fsync, which covers everything written before it starts."""
+        await trio.lowlevel.checkpoint_if_cancelled()  # What follows is shielded.
         job = self.begin_sync()
         if job is not None:
             await self.do_blocking(job.run, partial(self.end_sync, job))
             if self.durable_zxid < job.zxid and self.failure is None:
-                await trio.sleep(SYNC_AGAIN_S)
+                await trio.sleep(SYNC_RETRY_S)
 
     async def do_blocking(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
-        """As StartBlocking, for a task of its own. It is not cancelled in between."""
+        """Run `work` without blocking the loop, then call `done` with its error. Cancellation cannot separate them."""
         with trio.CancelScope(shield=True):
             try:
                 await self.run_blocking(work)
@@ -340,103 +350,106 @@ class Database:
                 done(None)
 
     async def come_to_rest(self) -> None:
-        """Returns when all that is written is durable, and nobody uses the files of the log. Raises: ConnectionLoss."""
+        """Wait until the whole log is flushed and no fsync is using its files. Raise ConnectionLoss."""
         await self.wait_durable(self.storage.last_zxid)
         while self._syncing is not None:
             await self._syncing.wait()
 
     def begin_sync(self) -> SyncJob | None:
-        """What to run, in any thread, for all that is written now to be durable; then it is to be given to `end_sync`.
-        None: a sync is under way, or there is nothing to sync.
+        """Return a job that flushes the log, or None if an fsync is in progress or there is nothing to flush.
+
+        The caller may run the job in any thread, and must then pass it to `end_sync`.
         """
         if self._syncing is not None or self.failure is not None:
             return None
         job = self.storage.unsynced()
         if job is None:
-            self._is_durable(self.storage.last_zxid)
+            self._mark_durable(self.storage.last_zxid)
         else:
             self._syncing = trio.Event()
         return job
 
-    def _is_durable(self, zxid: int) -> None:
+    def _mark_durable(self, zxid: int) -> None:
         self.durable_zxid = zxid
         if not self.is_member:
             self.settled_zxid = zxid
 
     def settle(self, zxid: int) -> None:
-        """A majority of the ensemble has everything up to `zxid`."""
+        """Record that a majority of the ensemble has committed everything up to `zxid`."""
         self.settled_zxid = zxid
-        self._settling.set()
-        self._settling = trio.Event()
+        self._committed.set()
+        self._committed = trio.Event()
         for observer in tuple(self._observers):
             observer.synced()
 
     def begin_epoch(self, epoch: int) -> None:
-        """The numbers of transactions begin anew, above all that there were."""
+        """Restart the zxid counter in a new epoch, above all earlier zxids."""
         self.tree.zxid = self.storage.last_zxid = epoch << 32
 
     def end_sync(self, job: SyncJob, error: OSError | None = None) -> None:
-        """`job` has run, or failed."""
-        assert self._syncing is not None, "it was begun"
+        """Record the result of a job from `begin_sync`."""
+        assert self._syncing is not None, "begin_sync must be called first"
         self._syncing.set()
         self._syncing = None
         if error is None:
             self.storage.synced(job)
-            self._is_durable(job.zxid)
+            self._mark_durable(job.zxid)
             self._syncs += 1
             for observer in tuple(self._observers):
                 observer.synced()
-        elif error.errno in OUT_OF_DESCRIPTORS and not self._released:
-            if self._told_zxid != self.durable_zxid:
-                self._told_zxid = self.durable_zxid
-                logger.warning("changes of znodes wait until the disk can be synced: %s", error)
-            self.storage.put_off(job)
-            self._work.set()  # `run` tries again, for those who do not wait in a task
+        elif error.errno in OUT_OF_DESCRIPTORS and not self._is_closing:
+            if self._warned_zxid != self.durable_zxid:
+                self._warned_zxid = self.durable_zxid
+                logger.warning("Delaying metadata writes until the transaction log can be flushed: %s", error)
+            self.storage.postpone(job)
+            self._work.set()  # `run` retries on behalf of callers that do not wait in a task.
         else:
             self.failure = error
-            self._end()
+            self._mark_closed()
 
-    # -- upkeep
+    # -- background work
 
     async def run(self, *, expires: bool = True) -> None:
-        """Syncs in the background, ends sessions whose time is up and takes snapshots, until the database is
-        closed or this is cancelled.
+        """Flush in the background, expire sessions and take snapshots, until closed or cancelled.
 
-        expires: False for a follower in an ensemble, whose leader ends sessions.
+        Args:
+            expires: False on a follower, because only the leader expires sessions.
         """
         self.sessions.touch_all(monotonic_ms())
         async with trio.open_nursery() as nursery:
             if expires:
                 self.expiry.start(nursery)
-            await self._keep()
+            await self._maintain()
             nursery.cancel_scope.cancel()
 
-    async def _keep(self) -> None:
+    async def _maintain(self) -> None:
         while not self.closed:
             await self._work.wait()
             self._work = trio.Event()
-            with suppress(ConnectionLoss):  # the database has closed, and `failure` says why
+            with suppress(ConnectionLoss):  # The database has closed, and `failure` has the cause.
                 await self.wait_durable(self.tree.zxid)
-            if self._wants_snapshot() and not self.closed:
+            if self._is_snapshot_due() and not self.closed:
                 await self._take_snapshot()
                 with trio.move_on_after(SNAPSHOT_PAUSE_S):
                     await self._closed.wait()
 
-    def _wants_snapshot(self) -> bool:
+    def _is_snapshot_due(self) -> bool:
         since = self.storage.since_snapshot
-        return since >= self.snapshot_every and since >= len(self.tree.nodes) // SNAPSHOT_SHARE
+        return since >= self.snapshot_every and since >= len(self.tree.nodes) // SNAPSHOT_TREE_DIVISOR
 
     async def _take_snapshot(self) -> None:
-        """A failure (a full disk) is no harm: the log has everything, and the next try comes after as many
-        transactions again.
+        """Write a snapshot in a worker thread.
+
+        A failure such as a full disk is harmless, because the log has everything. The next attempt follows after the usual
+        number of transactions.
         """
         self._snapshotting = trio.Event()
         try:
             self.storage.begin_snapshot()
             picture = self.picture()
-            # A member's log can be cut back, and a snapshot cannot.
+            # A snapshot must contain only committed transactions, because it cannot be truncated like the log.
             while self.is_member and self.settled_zxid < picture.zxid:
-                await self._settling.wait()
+                await self._committed.wait()
             with trio.CancelScope(shield=True):
                 await self.run_blocking(lambda: self.storage.write_snapshot(picture))
         except OSError:
@@ -448,7 +461,7 @@ class Database:
             self._snapshotting = None
 
     def picture(self) -> Snapshot:
-        """The tree as it is now: znodes never change, so a copy of the dict is enough."""
+        """Return a snapshot of the current state. Znodes are immutable, so a shallow copy is enough."""
         return Snapshot(self.tree.zxid, dict(self.tree.nodes), self.sessions.timeouts_ms())
 
     # -- closing
@@ -458,24 +471,22 @@ class Database:
         return self._closed.is_set()
 
     async def close(self) -> None:
-        """Ends the sessions in this process; returns when everything is durable and the directory is free. Again:
-        does nothing.
-        """
-        if self._released:
+        """Close the in-process sessions, flush the log and unlock the directory. Further calls do nothing."""
+        if self._is_closing:
             return
-        self._released = True
+        self._is_closing = True
         with trio.CancelScope() as scope:
-            scope.shield = True  # bounded by the disk; half a close would leave the directory locked
-            await self._finish()
+            scope.shield = True  # An interrupted close would leave the directory locked.
+            await self._flush_for_close()
         self.storage.close()
 
-    async def _finish(self) -> None:
+    async def _flush_for_close(self) -> None:
         if not self.closed:
-            self._end()
-            with suppress(StorageError):  # a full disk: then the next opening ends the sessions
+            self._mark_closed()
+            with suppress(StorageError):  # On a full disk, the next startup closes them.
                 for session_id in () if self.is_member else filter(is_embedded, self.sessions.ids()):
                     self._write(CloseSession(), session_id)
-        with suppress(ConnectionLoss):  # `failure` says so
+        with suppress(ConnectionLoss):  # `failure` has the cause.
             await self.wait_durable(self.tree.zxid)
         while self._snapshotting is not None:
             await self._snapshotting.wait()
@@ -483,7 +494,7 @@ class Database:
         if self.failure is None and is_final and self.storage.since_snapshot >= SNAPSHOT_ON_CLOSE:
             await self._take_snapshot()
 
-    def _end(self) -> None:
+    def _mark_closed(self) -> None:
         if self.closed:
             return
         self._closed.set()

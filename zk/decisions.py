@@ -1,7 +1,7 @@
-"""What an operation makes of the tree of znodes, decided before anything changes.
+"""Validate an operation against the tree and turn it into a transaction, without changing the tree.
 
-`decide` checks what ZooKeeper's PrepRequestProcessor checks, in its order, because the order decides which error an
-operation with two faults gets. The steps of a multi see what the earlier ones leave, and the tree stays as it is.
+The checks are those of ZooKeeper's PrepRequestProcessor, in the same order, because the order determines the error of an
+operation with several faults. Each operation of a multi sees the effects of the ones before it.
 """
 
 from __future__ import annotations
@@ -60,13 +60,12 @@ from zk.transactions import (
 )
 from zk.tree import SYSTEM_PATHS, Tree, int32, owner_of
 
-# Characters of the paths that a CloseSessionTxn names; with more of them it would be too long to be read again, and says
-# "all".
+# The total length of the paths in a CloseSessionTxn. A longer list might not be readable, so it is replaced by None.
 MAX_PATHS_LENGTH = 128 * 1024
 
 
-class _Facts(NamedTuple):
-    """What a decision needs to know of a znode."""
+class _NodeState(NamedTuple):
+    """The state of a znode that validation needs (ChangeRecord)."""
 
     version: int
     cversion: int
@@ -76,21 +75,19 @@ class _Facts(NamedTuple):
     acl: tuple[Acl, ...]
 
 
-_Pending = dict[str, _Facts | None]  # znodes as the earlier steps of a multi leave them; None: deleted
+_Pending = dict[str, _NodeState | None]  # The changes of a multi so far; None is a deletion.
 _STEPS = frozenset((SetData, Create, Delete, Check))
 
 
 def _next_version(current: int, expected: int, path: str) -> int:
-    """Raises BadVersion unless `expected` is -1 or the current one. -1 is left out when versions wrap around:
-    it means any.
-    """
+    """Return the next version, or raise BadVersion. Versions skip -1 when they wrap, because -1 means any version."""
     if expected not in (-1, current):
         raise BadVersion(path, f"{path} has version {current}, not {expected}")
     return int32(current + 1) if current != -2 else 0
 
 
-def _parent_to_delete_from(path: str) -> str:
-    """Raises: BadArguments."""
+def _parent_for_delete(path: str) -> str:
+    """Return the parent's path, or raise BadArguments if the znode can never be deleted."""
     if "/" not in path or "\0" in path or path in SYSTEM_PATHS:
         raise BadArguments(path, f"{path!r} cannot be deleted")
     return parent_of(path)
@@ -112,13 +109,16 @@ def decide(
     cxid: int = 0,
     who: Identities | None = None,
 ) -> Txn:
-    """The transaction that does `operation` for a session (that must be alive: the session table knows).
+    """Return the transaction for an operation. The caller must know that the session is alive.
 
-    who: the client, whose rights are looked at; None: this process, which may do everything. Raises: ZkError; a
-    MultiError for a multi.
+    Args:
+        who: The client's identities. None skips the ACL checks.
+
+    Raises:
+        ZkError: The operation is invalid. For a multi, this is a MultiError.
     """
     body: Body
-    if type(operation) in _STEPS:  # nearly always
+    if type(operation) in _STEPS:  # The common case.
         body = _decide_step(tree, operation, session_id, None, who)  # type: ignore[arg-type]
     elif isinstance(operation, Multi):
         body = _decide_multi(tree, operation, session_id, who)
@@ -129,13 +129,13 @@ def decide(
     elif isinstance(operation, CreateSession):
         body = CreateSessionTxn(operation.timeout_ms)
     else:
-        assert isinstance(operation, CloseSession), "the steps have been looked at first"
-        body = CloseSessionTxn(_going_with(tree, session_id, operation.most))
+        assert isinstance(operation, CloseSession), "all other operations are handled above"
+        body = CloseSessionTxn(_ephemerals_to_delete(tree, session_id, operation.most))
     return Txn(session_id, cxid, tree.zxid + 1, now_ms, body)
 
 
-def _going_with(tree: Tree, session_id: int, most: int) -> tuple[str, ...] | None:
-    """The ephemeral znodes that a session takes with it now; None: all, and they are too many to be named."""
+def _ephemerals_to_delete(tree: Tree, session_id: int, most: int) -> tuple[str, ...] | None:
+    """Return the ephemerals that this CloseSession deletes. None means all, if they are too many to list."""
     paths: list[str] = []
     length = 0
     for path in tree.ephemerals.get(session_id, ()):
@@ -170,22 +170,22 @@ def _decide_step(
         return _decide_create(tree, operation, session_id, pending, who)
     if isinstance(operation, Check):
         check_path(operation.path)
-        facts = _facts(tree, operation.path, pending)
-        check_access(operation.path, facts.acl, Perms.READ, who)
-        return CheckTxn(operation.path, _next_version(facts.version, operation.version, operation.path))
+        state = _node_state(tree, operation.path, pending)
+        check_access(operation.path, state.acl, Perms.READ, who)
+        return CheckTxn(operation.path, _next_version(state.version, operation.version, operation.path))
     return _decide_delete(tree, operation, pending, who)
 
 
-def _facts(tree: Tree, path: str, pending: _Pending | None) -> _Facts:
-    """Raises: NoNode."""
+def _node_state(tree: Tree, path: str, pending: _Pending | None) -> _NodeState:
+    """Return a znode's state after the pending operations. Raise NoNode."""
     if pending and path in pending:
-        facts = pending[path]
-        if facts is None:
+        state = pending[path]
+        if state is None:
             raise NoNode(path)
-        return facts
+        return state
     node = tree.node(path)
     children = len(tree.child_names.get(path, ()))
-    return _Facts(node.version, node.cversion, node.aversion, node.ephemeral_owner, children, node.acl)
+    return _NodeState(node.version, node.cversion, node.aversion, node.ephemeral_owner, children, node.acl)
 
 
 def _decide_create(
@@ -193,10 +193,10 @@ def _decide_create(
 ) -> AnyCreateTxn:
     path = operation.path
     if "/" not in path or "\0" in path or not 0 <= operation.ttl_ms <= MAX_TTL_MS:
-        raise BadArguments(path, f"{path!r} is no znode path, or its TTL is out of range")
+        raise BadArguments(path, f"{path!r} is not a valid znode path, or its TTL is out of range")
     acl = checked_acl(path, operation.acl, who)
     parent_path = parent_of(path)
-    parent = _facts(tree, parent_path, pending)
+    parent = _node_state(tree, parent_path, pending)
     check_access(path, parent.acl, Perms.CREATE, who)
     if operation.sequential:
         path = f"{path}{parent.cversion:010d}"
@@ -204,12 +204,12 @@ def _decide_create(
     if pending.get(path) is not None if pending and path in pending else path in tree.nodes:
         raise NodeExists(path)
     if is_session(parent.ephemeral_owner):
-        raise NoChildrenForEphemerals(path, f"{parent_path} is ephemeral and can have no children")
+        raise NoChildrenForEphemerals(path, f"{parent_path} is ephemeral and cannot have children")
     cversion = int32(parent.cversion + 1)
     txn = _create_txn(operation, path, acl, cversion)
     if pending is not None:
         pending[parent_path] = parent._replace(cversion=cversion, num_children=parent.num_children + 1)
-        pending[path] = _Facts(0, 0, 0, owner_of(txn, session_id), 0, acl)
+        pending[path] = _NodeState(0, 0, 0, owner_of(txn, session_id), 0, acl)
     return txn
 
 
@@ -217,13 +217,13 @@ def _decide_delete(
     tree: Tree, operation: Delete, pending: _Pending | None, who: Identities | None
 ) -> DeleteTxn:
     path = operation.path
-    parent_path = _parent_to_delete_from(path)
-    parent = _facts(tree, parent_path, pending)
+    parent_path = _parent_for_delete(path)
+    parent = _node_state(tree, parent_path, pending)
     check_access(path, parent.acl, Perms.DELETE, who)
-    facts = _facts(tree, path, pending)
-    _next_version(facts.version, operation.version, path)
-    if facts.num_children:
-        raise NotEmpty(path, f"{path} has {facts.num_children} children")
+    state = _node_state(tree, path, pending)
+    _next_version(state.version, operation.version, path)
+    if state.num_children:
+        raise NotEmpty(path, f"{path} has {state.num_children} children")
     if pending is not None:
         pending[parent_path] = parent._replace(num_children=parent.num_children - 1)
         pending[path] = None
@@ -232,12 +232,12 @@ def _decide_delete(
 
 def _decide_delete_container(tree: Tree, operation: DeleteContainer) -> DeleteTxn:
     path = operation.path
-    _parent_to_delete_from(path)
-    facts = _facts(tree, path, None)
-    if facts.num_children:
-        raise NotEmpty(path, f"{path} has {facts.num_children} children")
-    if path not in tree.transient:
-        raise BadVersion(path, f"{path} is neither a container nor has it a TTL")
+    _parent_for_delete(path)
+    state = _node_state(tree, path, None)
+    if state.num_children:
+        raise NotEmpty(path, f"{path} has {state.num_children} children")
+    if path not in tree.containers:
+        raise BadVersion(path, f"{path} is neither a container nor a TTL znode")
     return DeleteTxn(path)
 
 
@@ -246,11 +246,11 @@ def _decide_set_data(
 ) -> SetDataTxn:
     path = operation.path
     check_path(path)
-    facts = _facts(tree, path, pending)
-    check_access(path, facts.acl, Perms.WRITE, who)
-    version = _next_version(facts.version, operation.version, path)
+    state = _node_state(tree, path, pending)
+    check_access(path, state.acl, Perms.WRITE, who)
+    version = _next_version(state.version, operation.version, path)
     if pending is not None:
-        pending[path] = facts._replace(version=version)
+        pending[path] = state._replace(version=version)
     return SetDataTxn(path, operation.data, version)
 
 

@@ -1,8 +1,8 @@
-"""Room on the disk that a store keeps for itself, so that a full disk does not shut it.
+"""Disk space that a store sets aside so that it can still write when the disk is full.
 
-Whoever is to free a full disk needs the store: a start writes to it, and so does the deletion of a topic. So a file of
-zeros stands beside the log as long as there is room for it; when a write does not fit, the file is cut by as much, and the
-write is done again. What others write meanwhile takes no more than that.
+Freeing a full disk needs the store, because both startup and topic deletion write to it. So the store keeps a file of zeros.
+When a write fails for lack of space, it shrinks that file and retries. It releases only what the write needs, because other
+writers can take the released space.
 """
 
 from __future__ import annotations
@@ -12,45 +12,45 @@ from contextlib import suppress
 
 from zk.files import File, Files
 
-BLOCK = 4096
+BLOCK_BYTES = 4096
 OUT_OF_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
 class Reserve:
-    """size: bytes to keep. Not thread-safe."""
+    """A reserve file of `size` bytes. Not thread-safe."""
 
     def __init__(self, files: Files, path: str, size: int) -> None:
         self._files = files
         self._path = path
         self._size = size
-        self._held = 0
+        self._current_size = 0
         self._file: File | None = None
         with suppress(OSError):
             self._file = files.open(path, create=True)
-            self._held = files.size(path)
+            self._current_size = files.size(path)
 
     def fill(self) -> None:
-        """Takes what is missing, if there is room for all of it. Raises nothing."""
-        missing = self._size - self._held
+        """Grow the file to its full size if the disk has space for all of it. Never raise."""
+        missing = self._size - self._current_size
         if self._file is None or missing <= 0:
             return
         try:
-            self._file.pwritev([bytes(missing)], missing, self._held)
-            self._held = self._size
+            self._file.pwritev([bytes(missing)], missing, self._current_size)
+            self._current_size = self._size
         except OSError:
             with suppress(OSError):
-                self._file.truncate(self._held)
+                self._file.truncate(self._current_size)
 
-    def give(self, wanted: int) -> bool:
-        """Gives room for `wanted` bytes back; False if nothing is left."""
-        if self._file is None or self._held == 0:
+    def give(self, needed: int) -> bool:
+        """Release enough space for `needed` bytes. Return False if none could be released."""
+        if self._file is None or self._current_size == 0:
             return False
-        left = max(self._held - (wanted // BLOCK + 2) * BLOCK, 0)
+        remaining = max(self._current_size - (needed // BLOCK_BYTES + 2) * BLOCK_BYTES, 0)
         try:
-            self._file.truncate(left)
+            self._file.truncate(remaining)
         except OSError:
             return False
-        self._held = left
+        self._current_size = remaining
         return True
 
     def close(self) -> None:

@@ -1,11 +1,9 @@
-"""A store in this process: one session with a `Database` (zk/database.py), which any number of sessions share.
+"""A `Store` that is one session of an in-process `Database`. Any number of them can share a database.
 
-Reads look into dicts and see what is applied, also when it is not yet durable: who reads it dies with the
-same process, and a write that follows from it is behind it in the log. Writes return when the database calls
-them done, by its `sync`.
+Reads see applied transactions even before they are durable. That is safe: the reader dies with the same process, and any
+write that depends on the read comes later in the log. Writes wait as the database's `sync` mode demands.
 
-A session lasts until it is closed; `expire` ends it as if its client had fallen silent, for tests and for
-simulations of a cluster in one process.
+A session lasts until it is closed. Tests and simulations can expire it with `expire`.
 """
 
 from __future__ import annotations
@@ -38,16 +36,16 @@ from zk.watches import Mode, Watches
 
 
 class EmbeddedStore:
-    """A `Store` over a database in this process. Make one with `Database.connect`, or with `open`."""
+    """An in-process store. Create one with `Database.connect` or with `open`."""
 
     def __init__(self, database: Database, *, owns_database: bool = False) -> None:
-        """owns_database: `close` closes it too. Raises: StorageError, SessionExpired."""
+        """Create a session. With `owns_database`, `close` also closes the database."""
         self.database = database
         self._owns_database = owns_database
         self._watches: Watches[Watch] = Watches()
         self._listeners: list[StateListener] = []
         self._state = KeeperState.SYNC_CONNECTED
-        self._over = trio.Event()
+        self._ended = trio.Event()
         self._session_id = database.begin_session()
         database.observe(self)
 
@@ -62,7 +60,7 @@ class EmbeddedStore:
         snapshot_every: int = SNAPSHOT_EVERY,
         run_blocking: RunBlocking | None = None,
     ) -> EmbeddedStore:
-        """A database that this session is to have for itself; arguments and errors are those of `Database.open`."""
+        """Open a database for this store alone. See `Database.open` for the arguments and errors."""
         database = Database.open(
             directory,
             now_ms=now_ms,
@@ -93,10 +91,10 @@ class EmbeddedStore:
 
     @property
     def closed(self) -> bool:
-        return self._over.is_set()
+        return self._ended.is_set()
 
     async def wait_closed(self) -> None:
-        await self._over.wait()
+        await self._ended.wait()
 
     def listen(self, listener: StateListener) -> None:
         self._listeners.append(listener)
@@ -107,64 +105,63 @@ class EmbeddedStore:
         if self._state is KeeperState.EXPIRED:
             self._session_id = self.database.begin_session()
             self.database.observe(self)
-            self._over = trio.Event()
-            self._enter(KeeperState.SYNC_CONNECTED)
+            self._ended = trio.Event()
+            self._set_state(KeeperState.SYNC_CONNECTED)
             await self.database.wait_written()
 
     def expire(self) -> None:
-        """Ends the session from the server's side. Raises: StorageError."""
+        """End the session as if it had timed out. Raise StorageError."""
         if not self.closed:
             self.database.submit(CloseSession(), self._session_id)
 
     async def close(self) -> None:
         if not self.closed:
-            with suppress(StorageError):  # a full disk: then the next opening ends the session
-                self._end(KeeperState.CLOSED)
+            with suppress(StorageError):  # On a full disk, the next startup closes the session.
+                self._end_session(KeeperState.CLOSED)
                 self.database.submit(CloseSession(), self._session_id)
         elif self._state is not KeeperState.CLOSED:
-            self._enter(KeeperState.CLOSED)
+            self._set_state(KeeperState.CLOSED)
         if self._owns_database:
             await self.database.close()
         else:
             with suppress(ConnectionLoss):
                 await self.database.wait_written()
 
-    def _end(self, state: KeeperState) -> None:
+    def _end_session(self, state: KeeperState) -> None:
         self.database.unobserve(self)
-        self._over.set()
-        self._enter(state)
+        self._ended.set()
+        self._set_state(state)
         for watch in self._watches.clear():
             watch(WatchEvent(EventType.NONE, None, -1, state))
 
-    def _enter(self, state: KeeperState) -> None:
+    def _set_state(self, state: KeeperState) -> None:
         self._state = state
         for listener in tuple(self._listeners):
             listener(state)
 
-    # -- what the database tells
+    # -- Observer
 
     def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
         for watch, event in self._watches.trigger(events):
             watch(event)
         if txn.session_id == self._session_id and isinstance(txn.body, CloseSessionTxn):
-            self._end(KeeperState.EXPIRED)
+            self._end_session(KeeperState.EXPIRED)
 
     def synced(self) -> None:
-        """Who waits for the disk asks the database."""
+        """Do nothing: writers wait in `Database.wait_written`."""
 
     def database_closed(self) -> None:
-        self._end(KeeperState.EXPIRED if self.database.failure else KeeperState.CLOSED)
+        self._end_session(KeeperState.EXPIRED if self.database.failure else KeeperState.CLOSED)
 
     # -- reading
 
     def _check_open(self) -> None:
-        """Raises: SessionExpired."""
-        if self._over.is_set():
+        if self._ended.is_set():
             self.database.check_open()
-            raise SessionExpired(None, f"the session 0x{self._session_id:x} is over")
+            raise SessionExpired(None, f"the session 0x{self._session_id:x} has ended")
 
     def _node(self, path: str) -> Node:
-        """Raises: SessionExpired, BadArguments, NoNode."""
+        """Return a znode, or raise SessionExpired, BadArguments or NoNode."""
         self._check_open()
         node = self.database.tree.nodes.get(path)
         if node is None:
@@ -207,7 +204,7 @@ class EmbeddedStore:
     async def add_watch(self, path: str, watch: Watch, *, recursive: bool = False) -> None:
         self._check_open()
         check_path(path)
-        self._watches.watch_always(path, watch, Mode.RECURSIVE if recursive else Mode.PERSISTENT)
+        self._watches.watch_persistent(path, watch, Mode.RECURSIVE if recursive else Mode.PERSISTENT)
 
     async def remove_watch(self, path: str, watch: Watch) -> None:
         self._check_open()
@@ -249,7 +246,7 @@ class EmbeddedStore:
         ]
 
     async def ensure_paths(self, paths: Iterable[str]) -> None:
-        """All of them in one round of syncing."""
+        """Create the missing znodes, with their parents, and wait for one fsync."""
         self._check_open()
         for path in paths:
             check_path(path)

@@ -1,11 +1,9 @@
-"""What an operation on the store can fail with: ZooKeeper's errors, by ZooKeeper's codes
-(KeeperException.Code).
+"""ZooKeeper's errors, with the codes of KeeperException.Code.
 
-Codes above -100 are trouble of the system (connection, disk, arguments), those from -100 down are answers
-about the tree. The code is what travels in a reply header and in an ErrorTxn; `from_code` makes the exception
-again at the other end.
+Codes above -100 are system errors (connection, disk, arguments), and the others are API errors. Reply headers and ErrorTxns
+carry only the code, and `from_code` turns it back into an exception.
 
-Opening a directory fails with a `StoreOpenError` instead: there is no session yet that could have an error.
+Opening a directory raises `StoreOpenError` instead, because no session exists yet.
 """
 
 from __future__ import annotations
@@ -16,11 +14,11 @@ OK = 0
 
 
 class ZkError(Exception):
-    """An operation failed and changed nothing. By itself: the server failed in a way that says nothing more
-    (SystemError).
+    """A failed operation. The base class itself is ZooKeeper's SystemError.
 
-    code: ZooKeeper's number. path: the znode that the answer is about, or None. message: what a person should
-    know beyond that.
+    Attributes:
+        code: ZooKeeper's error code.
+        path: The znode that the error concerns, or None.
     """
 
     code = -1
@@ -31,9 +29,7 @@ class ZkError(Exception):
 
 
 class StorageError(ZkError, OSError):
-    """The transaction log could not be written: the tree is as before. An OSError too, with the errno of the
-    disk's.
-    """
+    """The transaction log could not be written, and the tree is unchanged. It is also an OSError with the errno."""
 
     code = -1
 
@@ -43,7 +39,7 @@ class StorageError(ZkError, OSError):
 
 
 class RuntimeInconsistency(ZkError):
-    """The operation stood in a multi after the one that failed, and was not looked at."""
+    """The operation was not evaluated, because an earlier one in its multi failed."""
 
     code = -2
 
@@ -53,7 +49,7 @@ class DataInconsistency(ZkError):
 
 
 class ConnectionLoss(ZkError):
-    """The operation may or may not have happened: the answer got lost."""
+    """The response was lost, so the operation may or may not have been executed."""
 
     code = -4
 
@@ -71,7 +67,7 @@ class OperationTimeout(ZkError):
 
 
 class BadArguments(ZkError):
-    """The path is not a legal znode path, or the operation may not be done to this znode."""
+    """The path is invalid, or the operation is not allowed on this znode."""
 
     code = -8
 
@@ -81,7 +77,7 @@ class UnknownSession(ZkError):
 
 
 class NoNode(ZkError):
-    """The znode does not exist; for a create: its parent does not."""
+    """The znode does not exist or, for a create, its parent does not."""
 
     code = -101
 
@@ -91,7 +87,7 @@ class NoAuth(ZkError):
 
 
 class BadVersion(ZkError):
-    """The znode's version is not the one that the operation expected."""
+    """The znode does not have the expected version."""
 
     code = -103
 
@@ -111,7 +107,7 @@ class NotEmpty(ZkError):
 
 
 class SessionExpired(ZkError):
-    """The session is over, and its ephemeral znodes are gone: nothing can be done in it any more."""
+    """The session has ended and its ephemeral znodes are deleted. No further operation in it succeeds."""
 
     code = -112
 
@@ -121,7 +117,7 @@ class InvalidCallback(ZkError):
 
 
 class InvalidACL(ZkError):
-    """The access control list is empty, or names a scheme or an id that makes no sense."""
+    """The ACL is empty or too long, or has an invalid scheme or ID."""
 
     code = -114
 
@@ -131,7 +127,7 @@ class AuthFailed(ZkError):
 
 
 class SessionMoved(ZkError):
-    """The session has been taken over through another connection."""
+    """Another connection has resumed the session."""
 
     code = -118
 
@@ -149,9 +145,7 @@ class RequestTimeout(ZkError):
 
 
 class LoginRequired(ZkError):
-    """The server serves only clients that log in by SASL or another scheme, and ends the session.
-    (SESSIONCLOSEDREQUIRESASLAUTH)
-    """
+    """The server requires authentication, and has closed the session (SESSIONCLOSEDREQUIRESASLAUTH)."""
 
     code = -124
 
@@ -161,11 +155,12 @@ class QuotaExceeded(ZkError):
 
 
 class MultiError(ZkError):
-    """A multi failed as a whole. Its code is that of the operation that failed.
+    """A multi failed, so none of its operations was applied. Its code is that of the failed operation.
 
-    index: which operation failed (0 is the first). error: how. results: one code per operation, as ZooKeeper
-    answers them: 0 for those before (checked, not done), the error's code, RuntimeInconsistency's for those
-    after.
+    Attributes:
+        index: The position of the failed operation, from 0.
+        error: Its error.
+        results: ZooKeeper's code for each operation: 0 before the failed one, and RuntimeInconsistency's after it.
     """
 
     def __init__(self, index: int, error: ZkError, results: Sequence[int]) -> None:
@@ -179,12 +174,12 @@ class MultiError(ZkError):
 _BY_CODE: dict[int, type[ZkError]] = {
     kind.code: kind
     for kind in ZkError.__subclasses__()
-    if kind not in (StorageError, MultiError)  # both are made from more than a code
+    if kind not in (StorageError, MultiError)  # Their constructors need more than a code.
 }
 
 
 def from_code(code: int, path: str | None = None) -> ZkError:
-    """The exception of a code other than 0. A code that we do not know becomes a plain ZkError that keeps it."""
+    """Return the exception for a nonzero code. An unknown code gives a plain ZkError with that code."""
     kind = _BY_CODE.get(code)
     if kind is not None:
         return kind(path)
@@ -194,7 +189,7 @@ def from_code(code: int, path: str | None = None) -> ZkError:
 
 
 class StoreOpenError(Exception):
-    """The directory of a store cannot be used. The text says which, why, and what to do."""
+    """A store's directory cannot be used. The message gives the cause and the fix."""
 
 
 class DirectoryInUse(StoreOpenError):
@@ -202,8 +197,8 @@ class DirectoryInUse(StoreOpenError):
 
 
 class ForeignDirectory(StoreOpenError):
-    """The directory holds something that is not a store, or a store with what we do not serve."""
+    """The directory contains something other than a store, or does not match the configured log directory."""
 
 
 class CorruptStore(StoreOpenError):
-    """The files contradict their checksums or each other, beyond the torn tail that a crash leaves."""
+    """The files fail their checksums or contradict each other, in a way that a crash cannot cause."""

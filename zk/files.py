@@ -1,8 +1,7 @@
-"""The few things that a store wants of a file system.
+"""The file system interface of a store, and the names in its directory.
 
-`Files` is a part of the interface that the broker's storage uses (pykbroker/machine/files.py), so that one disk, also one in
-memory, serves both. Nothing buffers: what `pwritev` returned from survives the death of the process, what `fsync`
-returned from that of the machine.
+`Files` is a subset of the broker's interface (pykbroker/machine/files.py), so one real or simulated disk serves both.
+Nothing is buffered: data survives a process crash once `pwritev` returns, and a power failure once `fsync` returns.
 """
 
 from __future__ import annotations
@@ -17,23 +16,25 @@ DATA_NAME = "version-2"
 
 
 class File(Protocol):
-    """One open file."""
+    """An open file."""
 
     def pwritev(self, buffers: Sequence[bytes], size: int, position: int) -> None:
-        """Writes all of `buffers`, `size` bytes together, at `position`.
+        """Write all `buffers`, which total `size` bytes, at `position`.
 
-        Raises: OSError; some of the bytes may then have been written.
+        Raises:
+            OSError: Some of the bytes may have been written.
         """
 
     def truncate(self, size: int) -> None: ...
 
     def make_room(self, size: int) -> None:
-        """Lengthens the file to `size` bytes, with zeros that take no room on the disk: what is written there needs no new
-        length, and so a shorter sync. Does nothing where that cannot be.
+        """Extend the file to `size` bytes with a sparse region, or do nothing where that is not supported.
+
+        A write into the region does not change the file's length, which makes its fsync faster.
         """
 
     def fsync(self) -> None:
-        """Returns when everything written so far is durable. Is called from another thread than the writer's."""
+        """Flush all earlier writes. This is called from a different thread than the writes."""
 
     def close(self) -> None: ...
 
@@ -43,37 +44,35 @@ class FileLock(Protocol):
 
 
 class Files(Protocol):
-    """A file system. Paths are strings; errors are OSError."""
+    """A file system whose methods raise OSError."""
 
     def open(self, path: str, *, create: bool = False, write: bool = True) -> File: ...
 
-    def read(self, path: str) -> bytes:
-        """The whole of a file."""
+    def read(self, path: str) -> bytes: ...
 
-    def size(self, path: str) -> int:
-        """Bytes of a file."""
+    def size(self, path: str) -> int: ...
 
     def listdir(self, path: str) -> list[tuple[str, bool]]:
-        """(name, whether it is a directory) of every entry. Raises: FileNotFoundError, NotADirectoryError."""
+        """Return (name, is_directory) for each entry. Raise FileNotFoundError or NotADirectoryError."""
 
     def mkdir(self, path: str) -> bool:
-        """Makes a directory and those above it; False if it was there."""
+        """Create a directory and its parents. Return False if it already exists."""
 
     def rename(self, old: str, new: str) -> None:
-        """Replaces `new` if it is there."""
+        """Rename a file, replacing `new` if it exists."""
 
     def unlink(self, path: str) -> None:
-        """A missing file is no error."""
+        """Delete a file if it exists."""
 
     def sync_directory(self, path: str) -> None:
-        """Returns when the directory's entries are durable."""
+        """Make the directory's entries durable."""
 
     def lock(self, path: str) -> FileLock | None:
-        """Takes the exclusive lock on a file (made if missing) without waiting; None if another holds it."""
+        """Lock a file exclusively, creating it if necessary. Return None instead of waiting if it is locked."""
 
 
 def numbered(names: list[str], prefix: str) -> list[tuple[int, str]]:
-    """(zxid, name) of the files called <prefix><hex>, in order."""
+    """Return (zxid, name) for the names of the form <prefix><hex zxid>, sorted by zxid."""
     found = []
     for name in names:
         if name.startswith(prefix):

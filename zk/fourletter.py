@@ -1,6 +1,6 @@
-"""The four-letter words: what monitoring tools ask, in four bytes and without a session. (server.command of ZooKeeper)
+"""The four-letter commands (`ruok`, `srvr`, `mntr` ...), which monitoring tools send without a session.
 
-The texts are laid out as ZooKeeper's, since tools cut them up.
+The output has ZooKeeper's layout (org.apache.zookeeper.server.command), because tools parse it.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ if TYPE_CHECKING:
     from zk.connection import Connection
     from zk.server import Server
 
-VERSION = "3.9.3-pykbroker"  # tools choose by it what they may ask for
+VERSION = "3.9.3-pykbroker"  # Tools choose their commands by this version.
 
 
 def _srvr(server: Server) -> str:
-    return f"Zookeeper version: {VERSION}\n{_numbers(server)}"
+    return f"Zookeeper version: {VERSION}\n{_summary(server)}"
 
 
 def _stat(server: Server) -> str:
-    clients = "".join(f" {_client(connection)})\n" for connection in server.connections)
-    return f"Zookeeper version: {VERSION}\nClients:\n{clients}\n{_numbers(server)}"
+    clients = "".join(f" {_describe_connection(connection)})\n" for connection in server.connections)
+    return f"Zookeeper version: {VERSION}\nClients:\n{clients}\n{_summary(server)}"
 
 
-def _numbers(server: Server) -> str:
+def _summary(server: Server) -> str:
     return (
         f"Latency min/avg/max: {server.latency}\n"
         f"Received: {_received(server)}\n"
@@ -54,15 +54,15 @@ def _outstanding(server: Server) -> int:
     return sum(connection.unsent for connection in server.connections)
 
 
-def _client(connection: Connection) -> str:
-    """Without the closing bracket."""
+def _describe_connection(connection: Connection) -> str:
+    """Describe a connection as `stat` and `cons` do, without the closing parenthesis."""
     return f"/{connection.address}[1](queued={connection.unsent},recved={connection.received},sent={connection.sent}"
 
 
 def _cons(server: Server) -> str:
     return (
         "".join(
-            f" {_client(connection)},sid=0x{connection.session_id:x},to={connection.timeout_ms}"
+            f" {_describe_connection(connection)},sid=0x{connection.session_id:x},to={connection.timeout_ms}"
             f",lzxid=0x{connection.last_zxid:x})\n"
             for connection in server.connections
         )
@@ -99,9 +99,9 @@ def _mntr(server: Server) -> str:
     values = {
         "version": VERSION,
         "server_state": server.mode,
-        "min_latency": f"{latency.least * 1000:.0f}",
+        "min_latency": f"{latency.minimum * 1000:.0f}",
         "avg_latency": f"{latency.average * 1000:.4f}",
-        "max_latency": f"{latency.most * 1000:.0f}",
+        "max_latency": f"{latency.maximum * 1000:.0f}",
         "packets_received": _received(server),
         "packets_sent": _sent(server),
         "num_alive_connections": len(server.connections),
@@ -129,7 +129,7 @@ def _envi(server: Server) -> str:
     return f"Environment:\nzookeeper.version={VERSION}\npython.version={sys.version.split()[0]}\n"
 
 
-WORDS: dict[bytes, Callable[[Server], str]] = {
+COMMANDS: dict[bytes, Callable[[Server], str]] = {
     b"ruok": lambda server: "imok",
     b"isro": lambda server: "rw",
     b"srvr": _srvr,
@@ -144,7 +144,7 @@ WORDS: dict[bytes, Callable[[Server], str]] = {
 
 def respond(server: Server, first_bytes: bytes) -> str | None:
     """Return the response to a four-letter command, or None if the bytes are not one."""
-    command = WORDS.get(first_bytes)
+    command = COMMANDS.get(first_bytes)
     if command is None:
         return None
     word, allowed = first_bytes.decode(), server.limits.four_letter_words

@@ -1,8 +1,7 @@
-"""ZooKeeper's serialization (jute) as plain functions: what transactions and snapshots are written in.
+"""Jute, ZooKeeper's serialization format, for transactions and snapshots.
 
-Integers are big-endian; a string or buffer is its length in four bytes and the bytes, -1 for null; a vector
-is a count and its elements. This is the straight-line path for files, without construct: a store opens in
-milliseconds, and imports nothing for it.
+Integers are big-endian. A string or buffer is a four-byte length (-1 for null) followed by its bytes, and a vector is a
+count followed by its elements. These plain functions avoid importing `construct`, so that a store opens in milliseconds.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _MIN_ACL_BYTES = 12  # perms and two empty strings
 
 
 class JuteError(ValueError):
-    """The bytes are not what they should be."""
+    """The data is truncated or malformed."""
 
 
 def pack_string(text: str) -> bytes:
@@ -47,9 +46,9 @@ _OPEN_ACL = _pack_acl(OPEN_ACL_UNSAFE)
 
 
 class Reader:
-    """Reads one value after the other. Raises JuteError where the bytes end too early or make no sense.
+    """Read consecutive values, and raise JuteError if they are truncated or malformed.
 
-    Lengths are held against what is left before anything is made.
+    Each length is checked against the remaining bytes before memory is allocated.
     """
 
     __slots__ = ("buf", "end", "pos")
@@ -59,14 +58,14 @@ class Reader:
         self.pos = pos
         self.end = len(buf) if end is None else end
 
-    def _short(self, count: int, start: int) -> JuteError:
-        return JuteError(f"{count} bytes expected at {start}, {self.end - start} are left")
+    def _truncated(self, count: int, start: int) -> JuteError:
+        return JuteError(f"expected {count} bytes at byte {start}, but {self.end - start} remain")
 
     def i32(self) -> int:
         start = self.pos
         self.pos = start + 4
         if self.pos > self.end:
-            raise self._short(4, start)
+            raise self._truncated(4, start)
         value: int = INT.unpack_from(self.buf, start)[0]
         return value
 
@@ -74,7 +73,7 @@ class Reader:
         start = self.pos
         self.pos = start + 8
         if self.pos > self.end:
-            raise self._short(8, start)
+            raise self._truncated(8, start)
         value: int = LONG.unpack_from(self.buf, start)[0]
         return value
 
@@ -82,7 +81,7 @@ class Reader:
         start = self.pos
         self.pos = start + 1
         if self.pos > self.end:
-            raise self._short(1, start)
+            raise self._truncated(1, start)
         return self.buf[start] != 0
 
     def buffer(self) -> bytes | None:
@@ -92,7 +91,7 @@ class Reader:
         start = self.pos
         self.pos = start + length
         if length < 0 or self.pos > self.end:
-            raise self._short(length, start)
+            raise self._truncated(length, start)
         return self.buf[start : self.pos]
 
     def string(self) -> str:
@@ -104,13 +103,15 @@ class Reader:
         except UnicodeDecodeError as error:
             raise JuteError(f"a string is not UTF-8 at {self.pos}: {error}") from None
 
-    def count(self, smallest: int) -> int:
-        """The count of a vector whose elements have at least `smallest` bytes; a null vector counts as empty."""
+    def count(self, min_element_bytes: int) -> int:
+        """Read the length of a vector whose elements have at least `min_element_bytes` bytes. A null vector has length 0."""
         count = self.i32()
         if count == -1:
             return 0
-        if count < 0 or count * smallest > self.end - self.pos:
-            raise JuteError(f"{count} elements announced at {self.pos}, {self.end - self.pos} bytes are left")
+        if count < 0 or count * min_element_bytes > self.end - self.pos:
+            raise JuteError(
+                f"expected {count} elements at byte {self.pos}, but {self.end - self.pos} bytes remain"
+            )
         return count
 
     def strings(self) -> tuple[str, ...]:
@@ -118,7 +119,7 @@ class Reader:
 
     def acl(self) -> tuple[Acl, ...]:
         end = self.pos + len(_OPEN_ACL)
-        if end <= self.end and self.buf.startswith(_OPEN_ACL, self.pos):  # nearly always
+        if end <= self.end and self.buf.startswith(_OPEN_ACL, self.pos):  # The common case.
             self.pos = end
             return OPEN_ACL_UNSAFE
         return tuple(

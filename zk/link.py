@@ -1,23 +1,22 @@
-"""The client's end of a session: requests go out, answers come back, over whatever connection there is just now.
+"""The client's side of a session: it sends requests and matches responses across reconnections (ClientCnxn).
 
     link = Link(addresses, ...)
-    nursery.start_soon(link.run)             keeps a connection; without it every call waits
+    nursery.start_soon(link.run)             maintains a connection; without it, every call waits
     body = await link.call(op, body, ...)
 
-`run` goes round the servers until one takes the session, speaks with it until the connection breaks, and goes on to the
-next. The session is the server's to end: only its answer to a ConnectRequest says that it is over. Then the link waits
-for `renew`.
+`run` tries the servers in turn until one accepts the session, and moves to the next when the connection is lost. Only a
+server can expire a session, and the client learns of that from a ConnectResponse. The link then waits for `renew`.
 
-**What a broken connection means for a request.** One that has not been sent waits for the next connection. One that was
-sent and only reads is sent again. One that was sent and writes fails with ConnectionLoss, since nobody knows.
+**Requests after a lost connection.** An unsent request waits for the next connection. A read that was sent is sent again. A
+write that was sent fails with ConnectionLoss, because its outcome is unknown.
 
-**When a connection counts as broken.** Each answer proves that the server knew of us when we sent the request. When two
-thirds of the session's timeout have gone by since we sent the last request that was answered, we say DISCONNECTED: the
-session lives for another third at least, and who stands for something by it has that time to step back. Pings go out
-whenever a third of the timeout has passed without a request.
+**Detecting a lost connection.** A response proves that the session was alive when its request was sent. The link reports
+DISCONNECTED two thirds of the session timeout after it sent the last request that got a response. So the session lives for
+at least another third, in which the owner of an ephemeral znode can give up its role. The link sends a ping after a third
+of the timeout without requests.
 
-Answers are handled in the order of the stream, by the task that reads it: what has to be in its place among the events
-(arming a watch) is done there, in `settle`, and not by the caller when it wakes up.
+The reading task handles responses in stream order. Anything that must be ordered with watch events, such as registering a
+watch, therefore happens in the call's `on_response` callback, and not in the caller after it wakes up.
 """
 
 from __future__ import annotations
@@ -38,16 +37,27 @@ from zk.errors import AuthFailed, BadArguments, ConnectionLoss, SessionExpired, 
 from zk.proto import Op
 
 RECEIVE_BYTES = 64 * 1024
-MAX_REPLY_BYTES = 64 * 1024 * 1024  # a znode may have many children; nothing is allocated before it comes
-# For one server to answer. With several a silent one must not cost much of a session, so all are given less at first.
-CONNECT_S, LEAST_CONNECT_S = 5.0, 0.5
-ROUND_S = 0.05, 1.0  # pause after a round of all servers, at first and at most
-CLOSE_S = 2.0  # for the answer to our farewell
-HUNG_UP = "it hung up, as servers do that have no majority, or expect TLS, a certificate or another protocol"
-BROKEN = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, WireError, FrameError, struct.error)
+# A znode may have many children. Memory is allocated only as data arrives.
+MAX_REPLY_BYTES = 64 * 1024 * 1024
+# The limits of the timeout for one connection attempt. With several servers it starts low and doubles each round, so that
+# one unresponsive server does not use up the session.
+MAX_CONNECT_TIMEOUT_S, MIN_CONNECT_TIMEOUT_S = 5.0, 0.5
+RETRY_BACKOFF_S = 0.05, 1.0  # The first and the longest pause after trying all servers.
+CLOSE_TIMEOUT_S = 2.0  # The timeout for the response to CloseSession.
+CLOSED_BY_SERVER = (
+    "it closed the connection; it may have no quorum, or expect TLS, a certificate or another protocol"
+)
+CONNECTION_ERRORS = (
+    OSError,
+    trio.BrokenResourceError,
+    trio.ClosedResourceError,
+    WireError,
+    FrameError,
+    struct.error,
+)
 
 Connect = Callable[[str, int], Awaitable[trio.abc.Stream]]
-Settle = Callable[[int], None]  # called with the error code, in the order of the stream
+ResponseCallback = Callable[[int], None]  # Called with the error code, in stream order.
 
 
 class Address(NamedTuple):
@@ -56,14 +66,14 @@ class Address(NamedTuple):
 
 
 class Credential(NamedTuple):
-    """What to authenticate with: ("digest", b"user:password")."""
+    """The scheme and secret of an auth request, such as ("digest", b"user:password")."""
 
     scheme: str
     auth: bytes
 
 
 class Ticket(NamedTuple):
-    """Who has it has the session. password: 16 bytes."""
+    """The ID and the 16-byte password with which a client resumes a session."""
 
     session_id: int
     password: bytes
@@ -73,26 +83,47 @@ NEW_SESSION = Ticket(0, bytes(16))
 
 
 class Call:
-    """One request on its way. sent_at: on Trio's clock."""
+    """A request and, once `done` is set, its response. `sent_at` is on Trio's clock."""
 
-    __slots__ = ("body", "done", "error", "op", "reads", "reply", "sent_at", "settle", "wanted", "xid")
+    __slots__ = (
+        "body",
+        "done",
+        "error",
+        "is_awaited",
+        "is_retriable",
+        "on_response",
+        "op",
+        "reply",
+        "sent_at",
+        "xid",
+    )
 
-    def __init__(self, op: int, body: bytes, reads: bool, settle: Settle | None) -> None:
+    def __init__(
+        self, op: int, body: bytes, is_retriable: bool, on_response: ResponseCallback | None
+    ) -> None:
         self.op = op
         self.body = body
-        self.reads = reads
-        self.settle = settle
+        self.is_retriable = is_retriable
+        self.on_response = on_response
         self.xid = 0
         self.sent_at = 0.0
-        self.wanted = True
+        self.is_awaited = True
         self.done = trio.Event()
         self.reply = b""
         self.error: ZkError | None = None
 
 
 class Link:
-    """A session with an ensemble. state, session_id and timeout_ms are as the server last said. lives_until: when the server
-    may end the session if it has not heard of us since its last answer, on Trio's clock; in the past if there is none.
+    """A session with an ensemble.
+
+    Args:
+        timeout_ms: The session timeout to request.
+        watch_requests: Given the last zxid seen, yields (op, body) of the requests that register the watches again.
+        ticket: An existing session to resume.
+
+    Attributes:
+        timeout_ms: The timeout that the server last granted.
+        lives_until: The earliest time on Trio's clock at which the session can expire; in the past without a session.
     """
 
     def __init__(
@@ -105,37 +136,35 @@ class Link:
         credentials: Sequence[Credential] = (),
         on_event: Callable[[WatchEvent], None],
         on_state: Callable[[KeeperState], None],
-        restated: Callable[[int], Iterable[tuple[int, bytes]]],
+        watch_requests: Callable[[int], Iterable[tuple[int, bytes]]],
         ticket: Ticket | None = None,
     ) -> None:
-        """timeout_ms: what we ask for. restated: (op, body) of the requests that arm our watches again, given the last
-        zxid that we have seen. ticket: of a session that somebody else began, and that is taken over.
-        """
         self.session_id, self._password = ticket or NEW_SESSION
         self.timeout_ms = timeout_ms
         self.state = KeeperState.DISCONNECTED
         self.last_zxid = 0
-        self._troubles: dict[Address, str] = {}  # why the last attempt to reach each one failed
-        self.over = trio.Event()
-        self.on_refusal: Callable[[], object] = lambda: None  # a server was reached, and hung up
+        self._connect_errors: dict[Address, str] = {}  # Why the last attempt at each address failed.
+        self.ended = trio.Event()
+        # A server closed the connection in the handshake.
+        self.on_refusal: Callable[[], object] = lambda: None
         self._addresses = list(addresses)
         self._next = int.from_bytes(random_bytes(4), "big") % len(self._addresses)
-        self._wanted_timeout_ms = timeout_ms
+        self._requested_timeout_ms = timeout_ms
         self._connect = connect
         self._credentials = tuple(credentials)
-        self._on_event, self._on_state, self._restated = on_event, on_state, restated
+        self._on_event, self._on_state, self._watch_requests = on_event, on_state, watch_requests
         self._xid = 0
-        self._queued: deque[Call] = deque()  # to be sent
-        self._flying: deque[Call] = deque()  # sent, in the order in which they will be answered
-        self._wake = trio.Event()  # there is something to send
-        self._changed = trio.Event()  # of `state`
-        self._alive = trio.CancelScope()  # what the session's connection lives in
-        self._alive_until = 0.0
-        self._sent_at = 0.0  # something, to the server of now
+        self._queued: deque[Call] = deque()  # Not sent yet.
+        self._in_flight: deque[Call] = deque()  # Sent, in the order of the expected responses.
+        self._request_queued = trio.Event()  # Set when a request is queued.
+        self._state_changed = trio.Event()  # Set when `state` changes.
+        self._connection_scope = trio.CancelScope()  # Cancelling it drops the connection.
+        self._connection_deadline = 0.0
+        self._sent_at = 0.0  # The last send on the current connection.
         self.lives_until = 0.0
         self._reader = FrameReader(MAX_REPLY_BYTES)
         self._closing = False
-        self._refused: ZkError | None = None  # why no server will have us
+        self._auth_error: ZkError | None = None  # The authentication failure that closed the link.
 
     @property
     def ticket(self) -> Ticket:
@@ -143,167 +172,177 @@ class Link:
 
     @property
     def trouble(self) -> str:
-        """Why there is no connection, for people."""
-        known = [each for each in self._addresses if each in self._troubles]
-        told = [f"{each.host}:{each.port}: {self._troubles[each]}" for each in known]
-        return "; ".join(told) or "no server has answered yet"
+        """A description of why there is no connection."""
+        known = [each for each in self._addresses if each in self._connect_errors]
+        reasons = [f"{each.host}:{each.port}: {self._connect_errors[each]}" for each in known]
+        return "; ".join(reasons) or "no server has responded yet"
 
     # -- for callers
 
-    async def call(self, op: int, body: bytes, *, reads: bool, settle: Settle | None = None) -> bytes:
-        """The body of the answer. Raises: ZkError by the answer's code, ConnectionLoss, SessionExpired."""
-        return await self.answer(self.begin(op, body, reads=reads, settle=settle))
+    async def call(
+        self, op: int, body: bytes, *, is_retriable: bool, on_response: ResponseCallback | None = None
+    ) -> bytes:
+        """Send a request and return the body of its response. Raise its ZkError, ConnectionLoss or SessionExpired."""
+        return await self.wait(self.submit(op, body, is_retriable=is_retriable, on_response=on_response))
 
-    def begin(self, op: int, body: bytes, *, reads: bool, settle: Settle | None = None) -> Call:
-        """Several that begin together are on their way together. Raises: SessionExpired, BadArguments."""
-        if self.over.is_set():
-            raise self._refused or SessionExpired(None, "the session is over")
+    def submit(
+        self, op: int, body: bytes, *, is_retriable: bool, on_response: ResponseCallback | None = None
+    ) -> Call:
+        """Queue a request without waiting, so that several can be pipelined. Raise SessionExpired or BadArguments."""
+        if self.ended.is_set():
+            raise self._auth_error or SessionExpired(None, "the session has ended")
         if len(body) + proto.REQUEST_HEADER.size > MAX_PACKET_BYTES:
             raise BadArguments(None, f"a request of {len(body)} bytes is larger than {MAX_PACKET_BYTES}")
-        call = Call(op, body, reads, settle)
+        call = Call(op, body, is_retriable, on_response)
         self._queued.append(call)
-        self._wake.set()
+        self._request_queued.set()
         return call
 
-    async def answer(self, call: Call) -> bytes:
-        """As of `call`."""
+    async def wait(self, call: Call) -> bytes:
+        """Wait for the response to a request from `submit`. The result and the errors are those of `call`."""
         try:
             await call.done.wait()
         finally:
-            call.wanted = False
+            call.is_awaited = False
         if call.error is not None:
             raise call.error
         return call.reply
 
     async def renew(self) -> None:
-        """Returns when a session stands: a new one, as often as one is over. Raises: SessionExpired after `close`."""
+        """Wait for a connection, creating a new session whenever the last has expired. Raise SessionExpired if closed."""
         while self.state in (KeeperState.EXPIRED, KeeperState.DISCONNECTED):
             if self.state is KeeperState.EXPIRED:
                 self.session_id, self._password = NEW_SESSION
-                self.over = trio.Event()
-                self.state = KeeperState.DISCONNECTED  # told to nobody: nothing was lost again
-                self._changed.set()
-                self._changed = trio.Event()
-            await self._changed.wait()
-        if self.over.is_set():
-            raise self._refused or SessionExpired(None, "the session is over")
+                self.ended = trio.Event()
+                self.state = KeeperState.DISCONNECTED  # Listeners are not called: nothing new was lost.
+                self._state_changed.set()
+                self._state_changed = trio.Event()
+            await self._state_changed.wait()
+        if self.ended.is_set():
+            raise self._auth_error or SessionExpired(None, "the session has ended")
 
     def give_up(self) -> None:
-        """The session is over, and so is all that we have seen: for servers that know less, and will never take it."""
+        """Expire the session and forget the last zxid, because servers that have lost data would reject both forever."""
         self.last_zxid = 0
-        self._end(KeeperState.EXPIRED, SessionExpired(None, "no server knows the session any more"))
+        self._end_session(KeeperState.EXPIRED, SessionExpired(None, "the servers have lost the session"))
 
     async def close(self) -> None:
-        """Ends the session, with the server if there is one; else it ends there when its time is up."""
+        """Close the session. Without a connection, the server expires it after its timeout."""
         if self.state is KeeperState.SYNC_CONNECTED and not self._closing:
             self._closing = True
-            with trio.move_on_after(CLOSE_S) as scope:
+            with trio.move_on_after(CLOSE_TIMEOUT_S) as scope:
                 scope.shield = True
-                with suppress(ZkError):  # it is over, one way or the other
-                    await self.call(Op.CLOSE_SESSION, b"", reads=False, settle=self._closed)
-        self._closed(0)
+                with suppress(ZkError):  # The session has ended either way.
+                    await self.call(
+                        Op.CLOSE_SESSION, b"", is_retriable=False, on_response=self._on_session_closed
+                    )
+        self._on_session_closed(0)
 
-    def _closed(self, error: int) -> None:
-        self._end(KeeperState.CLOSED, SessionExpired(None, "the store is closed"))
+    def _on_session_closed(self, error: int) -> None:
+        self._end_session(KeeperState.CLOSED, SessionExpired(None, "the store is closed"))
 
     # -- the session
 
-    def _enter(self, state: KeeperState) -> None:
+    def _set_state(self, state: KeeperState) -> None:
         if state is self.state:
             return
         self.state = state
-        changed, self._changed = self._changed, trio.Event()
+        changed, self._state_changed = self._state_changed, trio.Event()
         self._on_state(state)
         changed.set()
 
-    def _end(self, state: KeeperState, error: ZkError) -> None:
-        """The session is over, and so is every call."""
+    def _end_session(self, state: KeeperState, error: ZkError) -> None:
+        """End the session, and fail all calls with `error`."""
         if self.state is KeeperState.CLOSED:
             return
-        self.over.set()
+        self.ended.set()
         self.lives_until = 0.0
-        calls = [*self._flying, *self._queued]
-        self._flying.clear()
+        calls = [*self._in_flight, *self._queued]
+        self._in_flight.clear()
         self._queued.clear()
-        self._enter(state)
+        self._set_state(state)
         for call in calls:
             call.error = call.error or error
             call.done.set()
-        self._alive.cancel()
+        self._connection_scope.cancel()
 
     async def run(self) -> None:
-        """Keeps the session until `close`."""
-        pause, most = ROUND_S
+        """Maintain the session until `close`."""
+        pause, max_pause = RETRY_BACKOFF_S
         try:
             while self.state is not KeeperState.CLOSED:
                 if self.state is KeeperState.EXPIRED:
-                    await self._changed.wait()
+                    await self._state_changed.wait()
                     continue
-                stream = await self._reach()
+                stream = await self._connect_to_any()
                 if stream is None:
                     continue
-                began = trio.current_time()
-                await self._speak(stream)
-                if trio.current_time() - began > most:
-                    pause = ROUND_S[0]
-                elif self.state is KeeperState.DISCONNECTED:  # servers that hang up at once are not run at
+                started_at = trio.current_time()
+                await self._run_connection(stream)
+                if trio.current_time() - started_at > max_pause:
+                    pause = RETRY_BACKOFF_S[0]
+                elif self.state is KeeperState.DISCONNECTED:  # Back off from servers that disconnect at once.
                     with trio.move_on_after(pause):
-                        await self._changed.wait()
-                    pause = min(pause * 2, most)
+                        await self._state_changed.wait()
+                    pause = min(pause * 2, max_pause)
         finally:
-            self._end(KeeperState.CLOSED, SessionExpired(None, "nobody runs the store any more"))
+            self._end_session(KeeperState.CLOSED, SessionExpired(None, "the client has stopped running"))
 
-    async def _reach(self) -> trio.abc.Stream | None:
-        """A connection to a server that has taken our session; None when the session turned out to be over."""
-        pause, most = ROUND_S
+    async def _connect_to_any(self) -> trio.abc.Stream | None:
+        """Return a connection to a server that has accepted the session, or None if the session has ended."""
+        pause, max_pause = RETRY_BACKOFF_S
         tried, count = 0, len(self._addresses)
-        patience_s = max(self._wanted_timeout_ms / 2000 / count, LEAST_CONNECT_S) if count > 1 else CONNECT_S
+        timeout_s = (
+            max(self._requested_timeout_ms / 2000 / count, MIN_CONNECT_TIMEOUT_S)
+            if count > 1
+            else MAX_CONNECT_TIMEOUT_S
+        )
         while self.state is KeeperState.DISCONNECTED:
             address = self._addresses[self._next % len(self._addresses)]
             self._next += 1
-            patience_s = min(patience_s, CONNECT_S)
-            self._alive = trio.CancelScope(deadline=trio.current_time() + patience_s)
-            trouble = f"no answer within {patience_s:.1f} s"
-            with self._alive:
+            timeout_s = min(timeout_s, MAX_CONNECT_TIMEOUT_S)
+            self._connection_scope = trio.CancelScope(deadline=trio.current_time() + timeout_s)
+            trouble = f"no response within {timeout_s:.1f} s"
+            with self._connection_scope:
                 try:
-                    stream = await self._try(address)
+                    stream = await self._connect_to(address)
                     if stream is not None:
-                        self._troubles.clear()
+                        self._connect_errors.clear()
                         return stream
-                    trouble = "it is cut off from its ensemble"
-                except BROKEN as error:
-                    trouble = _reason(error)
-            self._troubles[address] = trouble
+                    trouble = "it is read-only, because it has no quorum"
+                except CONNECTION_ERRORS as error:
+                    trouble = _describe_failure(error)
+            self._connect_errors[address] = trouble
             tried += 1
             if tried % count == 0:
-                patience_s *= 2
+                timeout_s *= 2
                 with trio.move_on_after(pause):
-                    await self._changed.wait()
-                pause = min(pause * 2, most)
+                    await self._state_changed.wait()
+                pause = min(pause * 2, max_pause)
         return None
 
-    async def _try(self, address: Address) -> trio.abc.Stream | None:
-        """A connection to this server if it takes our session. Raises: those of BROKEN."""
+    async def _connect_to(self, address: Address) -> trio.abc.Stream | None:
+        """Return a connection to this server if it accepts the session. Raise one of `CONNECTION_ERRORS`."""
         stream = await self._connect(*address)
-        taken = False
+        is_accepted = False
         try:
-            taken = await self._introduce(stream)
+            is_accepted = await self._handshake(stream)
         except trio.BrokenResourceError:
             self.on_refusal()
             raise
         finally:
-            if not taken:
+            if not is_accepted:
                 await trio.aclose_forcefully(stream)
-        return stream if taken else None
+        return stream if is_accepted else None
 
-    async def _introduce(self, stream: trio.abc.Stream) -> bool:
-        """Asks for our session, or a new one. Raises: those of BROKEN."""
-        asked_at = trio.current_time()
+    async def _handshake(self, stream: trio.abc.Stream) -> bool:
+        """Exchange ConnectRequest and ConnectResponse, and return whether the server accepted the session."""
+        sent_at = trio.current_time()
         request = proto.build(
             schemas.ConnectRequest,
             1,
             last_zxid_seen=self.last_zxid,
-            timeout_ms=self._wanted_timeout_ms,
+            timeout_ms=self._requested_timeout_ms,
             session_id=self.session_id,
             password=self._password,
         )
@@ -312,85 +351,92 @@ class Link:
         while (frame := next(iter(self._reader), None)) is None:
             await _receive(stream, self._reader)
         response, end = schemas.ConnectResponse.parse(0, frame)
-        if frame[end : end + 1] == b"\1":  # cut off from its ensemble: it would take no write
+        if frame[end : end + 1] == b"\1":  # A read-only server would reject writes.
             return False
         if not response.session_id or response.timeout_ms <= 0:
-            self._end(KeeperState.EXPIRED, SessionExpired(None, f"the session 0x{self.session_id:x} is over"))
+            self._end_session(
+                KeeperState.EXPIRED, SessionExpired(None, f"the session 0x{self.session_id:x} has ended")
+            )
             return False
         self.session_id, self._password = response.session_id, response.password
         self.timeout_ms = response.timeout_ms
-        self._heard(asked_at)
+        self._extend_deadlines(sent_at)
         return True
 
-    def _heard(self, asked_at: float) -> None:
-        """The server answered what we asked then."""
-        self._alive_until = asked_at + self.timeout_ms / 1500
-        self.lives_until = asked_at + self.timeout_ms / 1000
-        self._alive.deadline = self._alive_until
+    def _extend_deadlines(self, sent_at: float) -> None:
+        """Extend the deadlines after a response to a request that was sent at `sent_at`."""
+        self._connection_deadline = sent_at + self.timeout_ms / 1500
+        self.lives_until = sent_at + self.timeout_ms / 1000
+        self._connection_scope.deadline = self._connection_deadline
 
     # -- one connection
 
-    async def _speak(self, stream: trio.abc.Stream) -> None:
-        """Sends and receives until the connection breaks."""
-        self._alive = trio.CancelScope(deadline=self._alive_until)
-        self._greet()
-        self._enter(KeeperState.SYNC_CONNECTED)
+    async def _run_connection(self, stream: trio.abc.Stream) -> None:
+        """Send and receive until the connection is lost."""
+        self._connection_scope = trio.CancelScope(deadline=self._connection_deadline)
+        self._prime_connection()
+        self._set_state(KeeperState.SYNC_CONNECTED)
         try:
-            with self._alive:
+            with self._connection_scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._send, stream)
-                    nursery.start_soon(self._ping)
-                    await self._listen(stream)
+                    nursery.start_soon(self._send_loop, stream)
+                    nursery.start_soon(self._ping_loop)
+                    await self._receive_loop(stream)
                     nursery.cancel_scope.cancel()
         finally:
             await trio.aclose_forcefully(stream)
-        self._lose()
+        self._on_connection_lost()
 
-    def _greet(self) -> None:
-        """What a new connection has to hear before anything else: who we are, and what we watch."""
+    def _prime_connection(self) -> None:
+        """Queue the credentials and watches ahead of all other requests on a new connection."""
         first = [
-            Call(Op.AUTH, proto.build(schemas.AuthPacket, scheme=scheme, auth=auth), True, self._judged)
+            Call(
+                Op.AUTH,
+                proto.build(schemas.AuthPacket, scheme=scheme, auth=auth),
+                True,
+                self._on_auth_response,
+            )
             for scheme, auth in self._credentials
         ]
-        first += [Call(op, body, True, None) for op, body in self._restated(self.last_zxid)]
+        first += [Call(op, body, True, None) for op, body in self._watch_requests(self.last_zxid)]
         self._queued.extendleft(reversed(first))
 
-    def _judged(self, error: int) -> None:
+    def _on_auth_response(self, error: int) -> None:
         if error:
-            self._refused = AuthFailed(None, "the server does not accept our credentials")
-            self._end(KeeperState.CLOSED, self._refused)
+            self._auth_error = AuthFailed(None, "the server rejected the credentials")
+            self._end_session(KeeperState.CLOSED, self._auth_error)
 
-    def _lose(self) -> None:
-        """The connection has broken. Reads will be sent again, writes are in doubt."""
-        again = []
-        for call in self._flying:
-            if call.op in _OF_THE_CONNECTION:
+    def _on_connection_lost(self) -> None:
+        """Handle a lost connection: queue the pending reads again, and fail the pending writes."""
+        resend = []
+        for call in self._in_flight:
+            if call.op in _FIXED_XIDS:
                 continue
-            if call.reads:
-                again.append(call)
+            if call.is_retriable:
+                resend.append(call)
             else:
-                call.error = ConnectionLoss(None, "the connection broke before the answer came")
+                call.error = ConnectionLoss(None, "the connection was lost before the response arrived")
                 call.done.set()
-        self._flying.clear()
-        rest = [call for call in self._queued if call.op not in _OF_THE_CONNECTION]
-        self._queued = deque(again + rest)
+        self._in_flight.clear()
+        rest = [call for call in self._queued if call.op not in _FIXED_XIDS]
+        self._queued = deque(resend + rest)
         if self.state is KeeperState.SYNC_CONNECTED:
-            self._enter(KeeperState.DISCONNECTED)
+            self._set_state(KeeperState.DISCONNECTED)
 
-    async def _send(self, stream: trio.abc.Stream) -> None:
+    async def _send_loop(self, stream: trio.abc.Stream) -> None:
         while True:
             while not self._queued:
-                self._wake = trio.Event()
-                await self._wake.wait()
-            packets = [self._packet(call) for call in self._take()]
+                self._request_queued = trio.Event()
+                await self._request_queued.wait()
+            packets = [self._packet(call) for call in self._drain_queue()]
             try:
                 await stream.send_all(b"".join(packets))
-            except BROKEN:
-                self._alive.cancel()
+            except CONNECTION_ERRORS:
+                self._connection_scope.cancel()
                 return
 
-    async def _ping(self) -> None:
-        """When nothing else was sent for a while."""
+    async def _ping_loop(self) -> None:
+        """Send a ping whenever the connection has been idle for a third of the session timeout."""
         self._sent_at = trio.current_time()
         idle_s = self.timeout_ms / 3000
         while True:
@@ -398,62 +444,62 @@ class Link:
             if trio.current_time() >= self._sent_at + idle_s:
                 self._sent_at = trio.current_time()
                 self._queued.append(Call(Op.PING, b"", True, None))
-                self._wake.set()
+                self._request_queued.set()
 
-    def _take(self) -> list[Call]:
-        calls = [call for call in self._queued if call.wanted]
+    def _drain_queue(self) -> list[Call]:
+        calls = [call for call in self._queued if call.is_awaited]
         self._queued.clear()
         return calls
 
     def _packet(self, call: Call) -> bytes:
         self._xid = self._xid % 0x7FFFFFFF + 1
-        call.xid = _OF_THE_CONNECTION.get(call.op, self._xid)
+        call.xid = _FIXED_XIDS.get(call.op, self._xid)
         call.sent_at = self._sent_at = trio.current_time()
-        self._flying.append(call)
+        self._in_flight.append(call)
         return proto.request_packet(call.xid, call.op, call.body)
 
-    async def _listen(self, stream: trio.abc.Stream) -> None:
-        """Returns when the connection has broken."""
+    async def _receive_loop(self, stream: trio.abc.Stream) -> None:
+        """Handle incoming packets until the connection is lost."""
         try:
             while True:
                 for frame in self._reader:
-                    self._take_in(frame)
+                    self._handle_packet(frame)
                 await _receive(stream, self._reader)
-        except BROKEN:
+        except CONNECTION_ERRORS:
             return
 
-    def _take_in(self, frame: bytes) -> None:
-        """One answer or event. Raises: WireError for an answer out of turn."""
+    def _handle_packet(self, frame: bytes) -> None:
+        """Handle a response or a watch event. Raise WireError for a response that is out of order."""
         xid, zxid, error = proto.REPLY_HEADER.unpack_from(frame)
         if xid == proto.XID_EVENT:
             event, _ = schemas.WatcherEvent.parse(0, frame, proto.REPLY_HEADER.size)
             if event.type != EventType.NONE:
                 self._on_event(WatchEvent(EventType(event.type), event.path, zxid))
             return
-        call = self._answered(xid)
+        call = self._pop_in_flight(xid)
         if zxid > self.last_zxid:
             self.last_zxid = zxid
-        self._heard(call.sent_at)
-        if call.settle is not None:
-            call.settle(error)
+        self._extend_deadlines(call.sent_at)
+        if call.on_response is not None:
+            call.on_response(error)
         call.reply = frame[proto.REPLY_HEADER.size :]
         if error:
             call.error = from_code(error)
         call.done.set()
 
-    def _answered(self, xid: int) -> Call:
-        """The request that this answers. Raises: WireError."""
-        if self._flying and self._flying[0].xid == xid:
-            return self._flying.popleft()
-        for call in self._flying:
-            if call.xid == xid in (proto.XID_PING, proto.XID_AUTH):  # these may overtake others
-                self._flying.remove(call)
+    def _pop_in_flight(self, xid: int) -> Call:
+        """Remove and return the pending request with this xid. Raise WireError if it is not the next one."""
+        if self._in_flight and self._in_flight[0].xid == xid:
+            return self._in_flight.popleft()
+        for call in self._in_flight:
+            if call.xid == xid in (proto.XID_PING, proto.XID_AUTH):  # These may overtake other responses.
+                self._in_flight.remove(call)
                 return call
-        raise WireError(f"an answer to {xid}, which is not what we wait for")
+        raise WireError(f"unexpected response with xid {xid}")
 
 
-# requests that every connection makes for itself, and their fixed xids
-_OF_THE_CONNECTION = {
+# The requests that belong to one connection and are not resent on the next, with their fixed xids.
+_FIXED_XIDS = {
     Op.PING: proto.XID_PING,
     Op.AUTH: proto.XID_AUTH,
     Op.SET_WATCHES: proto.XID_SET_WATCHES,
@@ -461,21 +507,21 @@ _OF_THE_CONNECTION = {
 }
 
 
-def _reason(error: BaseException) -> str:
-    """What made an attempt to connect fail, for people."""
+def _describe_failure(error: BaseException) -> str:
+    """Describe why a connection attempt failed."""
     if isinstance(error, (WireError, struct.error)):
-        return "what answers there is no ZooKeeper"
+        return "the response is not in ZooKeeper's protocol"
     cause = error.__cause__ or error
-    while isinstance(cause, BaseExceptionGroup):  # one for each address of a name
+    while isinstance(cause, BaseExceptionGroup):  # There is one for each address of the host.
         cause = cause.exceptions[0]
     if isinstance(cause, ConnectionRefusedError):
-        return "Connection refused"  # where Windows is asked for the text, it is "Unknown error"
-    text = getattr(cause, "strerror", None) or str(cause) or HUNG_UP
-    return str(text).rpartition("): ")[2]  # Trio puts the address in front
+        return "Connection refused"  # The text on Windows would be "Unknown error".
+    text = getattr(cause, "strerror", None) or str(cause) or CLOSED_BY_SERVER
+    return str(text).rpartition("): ")[2]  # Remove the address that Trio prepends.
 
 
 async def _receive(stream: trio.abc.Stream, reader: FrameReader) -> None:
-    """Raises: BrokenResourceError when the server has gone."""
+    """Feed the next chunk to the reader. Raise BrokenResourceError at the end of the stream."""
     data = await stream.receive_some(RECEIVE_BYTES)
     if not data:
         raise trio.BrokenResourceError

@@ -1,8 +1,9 @@
-"""What a client can ask to be changed, as values. `Tree.decide` turns one into a transaction, or raises.
+"""The write operations that a client can request. zk/decisions.py turns one into a transaction.
 
-Versions: -1 fits every version. Data None is a znode without data, which is not the same as empty data.
+A version of -1 matches any version. Data of None is null, which differs from empty data.
 
-Tuples, because a frozen dataclass costs a store's start five times as much; tell them apart by their class.
+The operations are named tuples, because frozen dataclasses take five times as long to define at startup. Tuples of different
+classes can compare equal, so distinguish them by class.
 """
 
 from __future__ import annotations
@@ -14,10 +15,12 @@ from zk.errors import MultiError, RuntimeInconsistency, ZkError
 
 
 class Create(NamedTuple):
-    """A new znode. sequential: ten digits from the parent's counter are put behind `path`.
+    """Create a znode.
 
-    container: it goes some time after its last child has gone. ttl_ms: it goes when it has had no child and no write
-    for so long; 0: never.
+    Attributes:
+        sequential: Append ten digits from the parent's counter to `path`.
+        container: Delete the znode some time after its last child is deleted.
+        ttl_ms: Delete the znode when it has no children and has not been modified for this long; 0 means never.
     """
 
     path: str
@@ -41,7 +44,7 @@ class SetData(NamedTuple):
 
 
 class SetAcl(NamedTuple):
-    """version: of the ACL, Stat.aversion."""
+    """Replace a znode's ACL. `version` is compared with `Stat.aversion`."""
 
     path: str
     acl: tuple[Acl, ...]
@@ -49,34 +52,33 @@ class SetAcl(NamedTuple):
 
 
 class Check(NamedTuple):
-    """Changes nothing; fails unless the znode exists and has this version."""
+    """Fail unless the znode exists and has this version."""
 
     path: str
     version: int = -1
 
 
 class Multi(NamedTuple):
-    """All of them, in this order and in one transaction, or none."""
+    """Apply all operations in order as one transaction, or none of them."""
 
     operations: tuple[Create | Delete | SetData | Check, ...]
 
 
 class DeleteContainer(NamedTuple):
-    """Deletes a container or a znode with a TTL if it has no children."""
+    """Delete a container or a TTL znode that has no children."""
 
     path: str
 
 
 class CreateSession(NamedTuple):
-    """timeout_ms: how long the session lives without a sign of its client."""
-
     timeout_ms: int
 
 
 class CloseSession(NamedTuple):
-    """Ends the session and deletes its ephemeral znodes.
+    """Close the session and delete its ephemeral znodes.
 
-    most: so many of them at most, 0: all. Others are left behind without a session, until it is ended once more.
+    Attributes:
+        most: The maximum number of znodes to delete, or 0 for all. The rest remain until the next CloseSession.
     """
 
     most: int = 0
@@ -87,14 +89,14 @@ Operation = Step | SetAcl | Multi | DeleteContainer | CreateSession | CloseSessi
 
 
 MAX_MULTI_BYTES = MAX_PACKET_BYTES - 1000
-"""Of the steps of one transaction, with room for what stands around them."""
+"""The limit for the operations of one multi, which leaves space for the headers."""
 
 STEP_BYTES = 64
-"""What a step takes at most beside its texts and data, in a request and in a log."""
+"""The maximum size of an operation without its path, data and ACL, in a request or in the log."""
 
 
 def bytes_of(step: Step) -> int:
-    """At most."""
+    """Return an upper bound for the size of an operation, in a request or in the log."""
     size = STEP_BYTES + len(step.path.encode())
     if isinstance(step, Create | SetData):
         size += len(step.data or b"")
@@ -104,7 +106,7 @@ def bytes_of(step: Step) -> int:
 
 
 def check_arguments(operation: Operation) -> None:
-    """What ZooKeeper's client refuses before it asks the server. Raises: BadArguments; MultiError."""
+    """Validate paths as ZooKeeper's client does before it sends a request. Raise BadArguments or MultiError."""
     if isinstance(operation, Multi):
         for index, step in enumerate(operation.operations):
             try:

@@ -1,16 +1,15 @@
-"""ZooKeeper's wire protocol, declared like Kafka's: what clients and servers say to each other. (zookeeper.jute)
+"""The framing and the constants of ZooKeeper's client protocol (zookeeper.jute). The messages are in zk/schemas.py.
 
     client                                   server
     length, ConnectRequest            ->
-                                      <-     length, ConnectResponse (session id 0: the session is over)
+                                      <-     length, ConnectResponse (session ID 0: the session has expired)
     length, xid, type, request        ->
-                                      <-     length, xid, zxid, error, response (none after an error)
+                                      <-     length, xid, zxid, error, response (absent after an error)
 
-Requests of a session are answered in their order. What the client did not ask for has an xid of its own: a watch's
-event (-1). Pings (-2), auth (-4) and the watches that a client restates (-8) have fixed ones, too.
+A session's responses are in request order. Watch events (-1), pings (-2), auth (-4) and SetWatches (-8) have fixed xids.
 
-A multi is a row of operations, each behind a header (type, done, error), ended by a header that says "done"; its answer
-is built alike. A create's flags say what kind of znode it makes.
+A multi is a sequence of operations, each preceded by a header (type, done, error), and ends with a header in which `done` is
+set. Its response has the same structure.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ _FRAMED_REPLY_HEADER = struct.Struct(">iiqi")  # length, xid, zxid, error
 _MULTI_HEADER = struct.Struct(">i?i")  # type, done, error
 _MULTI_END = _MULTI_HEADER.pack(-1, True, -1)
 _INT = struct.Struct(">i")
-_STAT_BYTES = struct.Struct(">qqqqiiiqiiq")  # as schemas.Stat declares it
+_STAT_BYTES = struct.Struct(">qqqqiiiqiiq")  # The fields of schemas.Stat.
 
 
 class Op:
-    """ZooDefs.OpCode: what a request wants."""
+    """The request types (ZooDefs.OpCode)."""
 
     CREATE, DELETE, EXISTS, GET_DATA, SET_DATA, GET_ACL, SET_ACL, GET_CHILDREN, SYNC = range(1, 10)
     PING, GET_CHILDREN2, CHECK, MULTI, CREATE2, RECONFIG, CHECK_WATCHES, REMOVE_WATCHES = range(11, 19)
@@ -48,13 +47,13 @@ class Op:
 
 
 class Flags:
-    """What the flags of a create say. (CreateMode)"""
+    """The flags of a create request (CreateMode)."""
 
     PERSISTENT, EPHEMERAL, SEQUENTIAL, EPHEMERAL_SEQUENTIAL, CONTAINER, TTL, TTL_SEQUENTIAL = range(7)
 
 
 class WatcherType:
-    """What removeWatches and checkWatches are about. (Watcher.WatcherType)"""
+    """The kinds of watches in removeWatches and checkWatches (Watcher.WatcherType)."""
 
     CHILDREN, DATA, ANY, PERSISTENT, RECURSIVE = range(1, 6)
 
@@ -63,17 +62,17 @@ class WatcherType:
 
 
 def build(message: Message, layout: int = 0, /, **values: Any) -> bytes:
-    """The bytes of a message. layout: the version of its declaration."""
+    """Serialize a message in the version `layout`."""
     return b"".join(message.build(layout, message(**values)))
 
 
 def stat_bytes(stat: Stat | None) -> bytes:
-    """STAT_RESPONSE, which half of all answers are. None: zeros."""
+    """Serialize a Stat, or zeros for None. This bypasses the schema, because half of all responses are a Stat."""
     return _STAT_BYTES.pack(*stat) if stat is not None else bytes(_STAT_BYTES.size)
 
 
 def packet(*pieces: bytes) -> bytes:
-    """What goes onto the wire: the pieces behind their length."""
+    """Join the pieces and prepend their length."""
     return _INT.pack(sum(map(len, pieces))) + b"".join(pieces)
 
 
@@ -86,18 +85,17 @@ def reply_packet(xid: int, zxid: int, error: int, body: bytes = b"") -> bytes:
 
 
 def event_packet(event: WatchEvent) -> bytes:
-    """What a client gets when its watch fires."""
     body = build(schemas.WatcherEvent, type=int(event.type), state=int(event.state), path=event.path or "")
     return reply_packet(XID_EVENT, event.zxid, 0, body)
 
 
 def stat_of(parsed: schemas.Stat) -> Stat:
-    """A Stat as the whole package has it."""
+    """Convert a parsed Stat message to `zk.data.Stat`."""
     return Stat(*[getattr(parsed, name) for name in Stat._fields])
 
 
 def acl_of(parsed: Sequence[schemas.Acl] | None) -> tuple[Acl, ...]:
-    if parsed and len(parsed) == 1:  # nearly always that of everybody
+    if parsed and len(parsed) == 1:  # Almost always the open ACL.
         only = parsed[0]
         if only.perms == Perms.ALL and only.id == "anyone" and only.scheme == "world":
             return OPEN_ACL_UNSAFE
@@ -108,7 +106,7 @@ def acl_of(parsed: Sequence[schemas.Acl] | None) -> tuple[Acl, ...]:
 
 
 def build_multi(operations: Iterable[tuple[int, int, bytes]]) -> bytes:
-    """(type, error, body) of each operation or result, as one body. A result that is an error: Op.ERROR."""
+    """Serialize a multi from the (type, error, body) of each operation or result. A failed result has Op.ERROR."""
     pieces: list[bytes] = []
     for op, error, body in operations:
         pieces += (_MULTI_HEADER.pack(op, False, error), body)
@@ -116,9 +114,13 @@ def build_multi(operations: Iterable[tuple[int, int, bytes]]) -> bytes:
 
 
 def read_multi(raw: bytes, messages: dict[int, Message | None]) -> Iterator[tuple[int, Any]]:
-    """(type, parsed body) of each operation or result. messages: by type; None: no body.
+    """Yield (type, parsed body) for each operation or result of a multi.
 
-    Raises: WireError, also for a type that is not in `messages`; struct.error.
+    Args:
+        messages: The message for each allowed type; None for a type without a body.
+
+    Raises:
+        WireError, struct.error: The multi is malformed, or contains another type.
     """
     pos = 0
     while True:
@@ -127,7 +129,7 @@ def read_multi(raw: bytes, messages: dict[int, Message | None]) -> Iterator[tupl
         if done:
             return
         if op not in messages:
-            raise WireError(f"a multi holds an operation of type {op}, which it cannot")
+            raise WireError(f"a multi cannot contain an operation of type {op}")
         message = messages[op]
         body = None
         if message is not None:

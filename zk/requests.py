@@ -1,8 +1,8 @@
-"""What each request of a client does: one function an operation, and the table that says which.
+"""The handlers of client requests, and the table that maps each request type to its handler.
 
-A function gets the connection that asks, the client's number of the request and the parsed request, does it on the
-database, and returns the body of the answer. It raises a ZkError, which becomes the code in the answer's header, and
-it never waits: the answer is held back until what it tells is durable. (PrepRequestProcessor, FinalRequestProcessor)
+A handler takes the connection, the xid and the parsed request, and returns the body of the response. A ZkError that it
+raises becomes the code in the reply header. Handlers never wait: the connection holds the response back until what it
+reveals is committed. ZooKeeper's counterparts are PrepRequestProcessor and FinalRequestProcessor.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ if TYPE_CHECKING:
     from wire.schema import Message
     from zk.connection import Connection
 
-MOST_KEPT = 400  # answers to getData, as many as ZooKeeper keeps (ResponseCache),
-LONGEST_KEPT = 4096  # of so many bytes each
-LONGEST_ANSWER = 4  # of a multiRead, in times of the longest request
+MAX_CACHED_RESPONSES = 400  # The number of cached getData responses, as in ZooKeeper's ResponseCache.
+MAX_CACHED_RESPONSE_BYTES = 4096  # Larger responses are not cached.
+MULTI_READ_LIMIT_FACTOR = 4  # The limit for a multiRead response, as a multiple of the request limit.
 
 Handler = Callable[["Connection", int, Any], bytes]
 
 
-class Row(NamedTuple):
-    """One operation. request: its message; None: the function gets the bytes."""
+class RequestHandler(NamedTuple):
+    """A request's schema and handler. If `request` is None, the handler gets the unparsed bytes."""
 
     request: Message | None
     handle: Handler
 
 
 def parsed(message: Message | None, frame: bytes) -> Any:
-    """The request behind the header. Raises: WireError."""
+    """Parse the request that follows the header. Raise WireError."""
     if message is None:
         return frame[proto.REQUEST_HEADER.size :]
     return message.parse(0, frame, proto.REQUEST_HEADER.size)[0]
@@ -54,12 +54,12 @@ def _submit(connection: Connection, xid: int, operation: Operation) -> Result:
 
 
 def create_operation(op: int, request: Any) -> Create:
-    """Raises: BadArguments."""
+    """Convert a create request, and raise BadArguments if its flags do not match its type."""
     flags = request.flags
     container, ttl = op == Op.CREATE_CONTAINER, op == Op.CREATE_TTL
     allowed = (Flags.CONTAINER,) if container else (Flags.TTL, Flags.TTL_SEQUENTIAL) if ttl else range(4)
     if flags not in allowed or (ttl and request.ttl_ms <= 0):
-        raise BadArguments(request.path, f"a create of kind {op} with flags {flags}")
+        raise BadArguments(request.path, f"the flags {flags} are invalid for a create of type {op}")
     return Create(
         request.path,
         request.data,
@@ -72,7 +72,7 @@ def create_operation(op: int, request: Any) -> Create:
 
 
 def operation_of(op: int, request: Any) -> Any:
-    """What a request for a write wants, alone or as a step of a multi. Raises: BadArguments."""
+    """Convert a write request, which may be part of a multi, to an operation. Raise BadArguments."""
     if op == Op.DELETE:
         return Delete(request.path, request.version)
     if op == Op.DELETE_CONTAINER:
@@ -91,8 +91,8 @@ def _create(connection: Connection, xid: int, request: schemas.CreateRequest) ->
     return pack_string(created.path or "")
 
 
-def _creating(op: int) -> Handler:
-    """The creates that also return a Stat."""
+def _create_with_stat(op: int) -> Handler:
+    """Return the handler for a create request whose response includes a Stat."""
 
     def handle(connection: Connection, xid: int, request: Any) -> bytes:
         created = _submit(connection, xid, create_operation(op, request))
@@ -126,8 +126,8 @@ def _check(connection: Connection, xid: int, request: schemas.VersionRequest) ->
     return proto.stat_bytes(None)
 
 
-def _refused(connection: Connection, xid: int, request: object) -> bytes:
-    raise Unimplemented(None, "the servers are those that each was started with")
+def _reconfig(connection: Connection, xid: int, request: object) -> bytes:
+    raise Unimplemented(None, "reconfig is not supported")
 
 
 # -- multi
@@ -153,21 +153,21 @@ def read_steps(raw: bytes, limit: int) -> list[tuple[int, Any]]:
 
 
 def _multi(connection: Connection, xid: int, raw: bytes) -> bytes:
-    """All or nothing; a failure is told operation by operation, and the header says nothing of it."""
-    asked = read_steps(raw, connection.server.limits.max_operations)
-    if not asked:
+    """Apply all operations or none. A failure appears in the individual results, and not in the reply header."""
+    requests = read_steps(raw, connection.server.limits.max_operations)
+    if not requests:
         return proto.build_multi(())
     try:
-        steps = tuple([operation_of(op, request) for op, request in asked])
+        steps = tuple([operation_of(op, request) for op, request in requests])
         applied = connection.submit(Multi(steps), xid)
     except MultiError as error:
-        return proto.build_multi([_failed(code) for code in error.results])
+        return proto.build_multi([_error_result(code) for code in error.results])
     return proto.build_multi(
-        [_step_result(op, result) for (op, _), result in zip(asked, applied.results, strict=True)]
+        [_step_result(op, result) for (op, _), result in zip(requests, applied.results, strict=True)]
     )
 
 
-def _failed(code: int) -> tuple[int, int, bytes]:
+def _error_result(code: int) -> tuple[int, int, bytes]:
     return Op.ERROR, code, proto.build(schemas.ErrorResponse, error=code)
 
 
@@ -182,23 +182,23 @@ def _step_result(op: int, result: Result) -> tuple[int, int, bytes]:
 
 
 def _multi_read(connection: Connection, xid: int, raw: bytes) -> bytes:
-    """Each for itself: one that fails leaves the others their results. They arm no watches.
+    """Run each read independently, so that a failure does not affect the others. No watches are registered.
 
-    An answer that is much longer than what a client takes (jute.maxbuffer, on its side too) is refused as a whole.
+    The whole request fails if its response would far exceed jute.maxbuffer, which also limits what clients accept.
     """
     results = []
-    room = LONGEST_ANSWER * connection.server.limits.max_packet_bytes
+    remaining = MULTI_READ_LIMIT_FACTOR * connection.server.limits.max_packet_bytes
     for op, request in proto.read_multi(raw, _READS):
         request.watch = False
         try:
             body = TABLE[op].handle(connection, xid, request)
         except ZkError as error:
-            results.append(_failed(error.code))
+            results.append(_error_result(error.code))
         else:
             results.append((op, 0, body))
-            room -= len(body)
-            if room < 0:
-                raise BadArguments(None, "the answers are too long for one packet: read fewer znodes at once")
+            remaining -= len(body)
+            if remaining < 0:
+                raise BadArguments(None, "the response is too large; read fewer znodes at once")
     return proto.build_multi(results)
 
 
@@ -206,14 +206,14 @@ def _multi_read(connection: Connection, xid: int, raw: bytes) -> bytes:
 
 
 def _node(connection: Connection, path: str, perms: int = Perms.READ) -> Node:
-    """Raises: NoNode, NoAuth."""
+    """Return a znode on which the client has one of `perms`. Raise NoNode or NoAuth."""
     node = connection.database.tree.node(path)
     check_access(path, node.acl, perms, connection.who)
     return node
 
 
 def _exists(connection: Connection, xid: int, request: schemas.ReadRequest) -> bytes:
-    """Arms the watch also when there is no such znode."""
+    """Return a znode's Stat. The watch is registered even if the znode does not exist."""
     tree, path = connection.database.tree, request.path
     node = tree.nodes.get(path)
     if node is not None:
@@ -233,16 +233,16 @@ def _get_data(connection: Connection, xid: int, request: schemas.ReadRequest) ->
     node = _node(connection, path)
     if request.watch:
         connection.watches.watch_data(path, connection)
-    answers = connection.server.answers
-    known = answers.get(path)
-    if known is not None and known[0] is node:  # each change of a znode, or of its children, makes a new Node
-        return known[1]
-    answer = pack_buffer(node.data) + proto.stat_bytes(connection.database.tree.stat(path, node))
-    if len(answer) <= LONGEST_KEPT:
-        if len(answers) >= MOST_KEPT:
-            answers.clear()
-        answers[path] = node, answer
-    return answer
+    response_cache = connection.server.response_cache
+    cached = response_cache.get(path)
+    if cached is not None and cached[0] is node:  # Any change to a znode or its children creates a new Node.
+        return cached[1]
+    response = pack_buffer(node.data) + proto.stat_bytes(connection.database.tree.stat(path, node))
+    if len(response) <= MAX_CACHED_RESPONSE_BYTES:
+        if len(response_cache) >= MAX_CACHED_RESPONSES:
+            response_cache.clear()
+        response_cache[path] = node, response
+    return response
 
 
 def _children(connection: Connection, request: schemas.ReadRequest) -> tuple[list[str], Stat]:
@@ -263,7 +263,7 @@ def _get_children2(connection: Connection, xid: int, request: schemas.ReadReques
 
 
 def _get_acl(connection: Connection, xid: int, request: schemas.PathRequest) -> bytes:
-    """The passwords in it are for administrators of the znode alone."""
+    """Return a znode's ACL. Password hashes are masked unless the client has the ADMIN permission."""
     path = request.path
     node = _node(connection, path, Perms.READ | Perms.ADMIN)
     acl = node.acl
@@ -290,12 +290,12 @@ def _get_ephemerals(connection: Connection, xid: int, request: schemas.PathReque
 
 def _get_all_children_number(connection: Connection, xid: int, request: schemas.PathRequest) -> bytes:
     _node(connection, request.path)
-    number = descendants(connection.database.tree, request.path)
+    number = count_descendants(connection.database.tree, request.path)
     return proto.build(schemas.GetAllChildrenNumberResponse, total_number=number)
 
 
-def descendants(tree: Tree, path: str) -> int:
-    """How many znodes are below one."""
+def count_descendants(tree: Tree, path: str) -> int:
+    """Return the number of znodes below a path."""
     if path == "/":
         return len(tree.nodes) - 1
     below = path + "/"
@@ -320,13 +320,13 @@ def _ping(connection: Connection, xid: int, request: object) -> bytes:
 def _add_watch(connection: Connection, xid: int, request: schemas.WatchesRequest) -> bytes:
     modes = (Mode.PERSISTENT, Mode.RECURSIVE)
     if not 0 <= request.type < len(modes):
-        raise BadArguments(request.path, f"{request.type} is no way to watch")
-    connection.watches.watch_always(request.path, connection, modes[request.type])
+        raise BadArguments(request.path, f"{request.type} is not a valid watch mode")
+    connection.watches.watch_persistent(request.path, connection, modes[request.type])
     return proto.build(schemas.ErrorResponse, error=0)
 
 
 def _modes(kind: int) -> tuple[Mode, bool, bool]:
-    """(modes, of data, of children) that a type of watcher stands for. Raises: BadArguments."""
+    """Return the modes of a WatcherType, and whether it covers data and child watches. Raise BadArguments."""
     found = {
         WatcherType.CHILDREN: (Mode.ONCE, False, True),
         WatcherType.DATA: (Mode.ONCE, True, False),
@@ -335,7 +335,7 @@ def _modes(kind: int) -> tuple[Mode, bool, bool]:
         WatcherType.RECURSIVE: (Mode.RECURSIVE, True, True),
     }.get(kind)
     if found is None:
-        raise BadArguments(None, f"{kind} is no type of watcher")
+        raise BadArguments(None, f"{kind} is not a valid watcher type")
     return found
 
 
@@ -356,63 +356,63 @@ def _remove_watches(connection: Connection, xid: int, request: schemas.WatchesRe
 def _set_watches(
     connection: Connection, xid: int, request: schemas.SetWatches | schemas.SetWatches2
 ) -> bytes:
-    """What a client watched on its former connection: told at once if it has missed something, else armed again."""
+    """Restore the watches of a reconnected client. A watch that has missed an event fires at once instead."""
     nodes, watches, since = connection.database.tree.nodes, connection.watches, request.relative_zxid
 
-    def restate(path: str, missed: EventType | None, arm: Callable[[str, Connection], None]) -> None:
+    def restore(path: str, missed: EventType | None, register: Callable[[str, Connection], None]) -> None:
         if missed is None:
-            arm(path, connection)
+            register(path, connection)
         else:
             connection.tell(proto.event_packet(WatchEvent(missed, path)))
 
     for path in request.data_watches or ():
         node = nodes.get(path)
         changed = EventType.NODE_DATA_CHANGED if node and node.mzxid > since else None
-        restate(path, changed if node else EventType.NODE_DELETED, watches.watch_data)
+        restore(path, changed if node else EventType.NODE_DELETED, watches.watch_data)
     for path in request.exist_watches or ():
-        restate(path, EventType.NODE_CREATED if path in nodes else None, watches.watch_data)
+        restore(path, EventType.NODE_CREATED if path in nodes else None, watches.watch_data)
     for path in request.child_watches or ():
         node = nodes.get(path)
         changed = EventType.NODE_CHILDREN_CHANGED if node and node.pzxid > since else None
-        restate(path, changed if node else EventType.NODE_DELETED, watches.watch_children)
+        restore(path, changed if node else EventType.NODE_DELETED, watches.watch_children)
     return b""
 
 
 def _set_watches2(connection: Connection, xid: int, request: schemas.SetWatches2) -> bytes:
     _set_watches(connection, xid, request)
     for path in request.persistent_watches or ():
-        connection.watches.watch_always(path, connection, Mode.PERSISTENT)
+        connection.watches.watch_persistent(path, connection, Mode.PERSISTENT)
     for path in request.recursive_watches or ():
-        connection.watches.watch_always(path, connection, Mode.RECURSIVE)
+        connection.watches.watch_persistent(path, connection, Mode.RECURSIVE)
     return b""
 
 
-TABLE: dict[int, Row] = {
-    Op.CREATE: Row(schemas.CreateRequest, _create),
-    Op.DELETE: Row(schemas.VersionRequest, _delete),
-    Op.EXISTS: Row(schemas.ReadRequest, _exists),
-    Op.GET_DATA: Row(schemas.ReadRequest, _get_data),
-    Op.SET_DATA: Row(schemas.SetDataRequest, _set_data),
-    Op.GET_ACL: Row(schemas.PathRequest, _get_acl),
-    Op.SET_ACL: Row(schemas.SetACLRequest, _set_acl),
-    Op.GET_CHILDREN: Row(schemas.ReadRequest, _get_children),
-    Op.SYNC: Row(schemas.PathRequest, _sync),
-    Op.PING: Row(None, _ping),
-    Op.GET_CHILDREN2: Row(schemas.ReadRequest, _get_children2),
-    Op.CHECK: Row(schemas.VersionRequest, _check),
-    Op.MULTI: Row(None, _multi),
-    Op.CREATE2: Row(schemas.CreateRequest, _creating(Op.CREATE2)),
-    Op.RECONFIG: Row(None, _refused),
-    Op.CHECK_WATCHES: Row(schemas.WatchesRequest, _check_watches),
-    Op.REMOVE_WATCHES: Row(schemas.WatchesRequest, _remove_watches),
-    Op.CREATE_CONTAINER: Row(schemas.CreateRequest, _creating(Op.CREATE_CONTAINER)),
-    Op.DELETE_CONTAINER: Row(schemas.PathRequest, _delete_container),
-    Op.CREATE_TTL: Row(schemas.CreateTTLRequest, _creating(Op.CREATE_TTL)),
-    Op.MULTI_READ: Row(None, _multi_read),
-    Op.SET_WATCHES: Row(schemas.SetWatches, _set_watches),
-    Op.GET_EPHEMERALS: Row(schemas.PathRequest, _get_ephemerals),
-    Op.GET_ALL_CHILDREN_NUMBER: Row(schemas.PathRequest, _get_all_children_number),
-    Op.SET_WATCHES2: Row(schemas.SetWatches2, _set_watches2),
-    Op.ADD_WATCH: Row(schemas.WatchesRequest, _add_watch),
-    Op.WHO_AM_I: Row(None, _who_am_i),
+TABLE: dict[int, RequestHandler] = {
+    Op.CREATE: RequestHandler(schemas.CreateRequest, _create),
+    Op.DELETE: RequestHandler(schemas.VersionRequest, _delete),
+    Op.EXISTS: RequestHandler(schemas.ReadRequest, _exists),
+    Op.GET_DATA: RequestHandler(schemas.ReadRequest, _get_data),
+    Op.SET_DATA: RequestHandler(schemas.SetDataRequest, _set_data),
+    Op.GET_ACL: RequestHandler(schemas.PathRequest, _get_acl),
+    Op.SET_ACL: RequestHandler(schemas.SetACLRequest, _set_acl),
+    Op.GET_CHILDREN: RequestHandler(schemas.ReadRequest, _get_children),
+    Op.SYNC: RequestHandler(schemas.PathRequest, _sync),
+    Op.PING: RequestHandler(None, _ping),
+    Op.GET_CHILDREN2: RequestHandler(schemas.ReadRequest, _get_children2),
+    Op.CHECK: RequestHandler(schemas.VersionRequest, _check),
+    Op.MULTI: RequestHandler(None, _multi),
+    Op.CREATE2: RequestHandler(schemas.CreateRequest, _create_with_stat(Op.CREATE2)),
+    Op.RECONFIG: RequestHandler(None, _reconfig),
+    Op.CHECK_WATCHES: RequestHandler(schemas.WatchesRequest, _check_watches),
+    Op.REMOVE_WATCHES: RequestHandler(schemas.WatchesRequest, _remove_watches),
+    Op.CREATE_CONTAINER: RequestHandler(schemas.CreateRequest, _create_with_stat(Op.CREATE_CONTAINER)),
+    Op.DELETE_CONTAINER: RequestHandler(schemas.PathRequest, _delete_container),
+    Op.CREATE_TTL: RequestHandler(schemas.CreateTTLRequest, _create_with_stat(Op.CREATE_TTL)),
+    Op.MULTI_READ: RequestHandler(None, _multi_read),
+    Op.SET_WATCHES: RequestHandler(schemas.SetWatches, _set_watches),
+    Op.GET_EPHEMERALS: RequestHandler(schemas.PathRequest, _get_ephemerals),
+    Op.GET_ALL_CHILDREN_NUMBER: RequestHandler(schemas.PathRequest, _get_all_children_number),
+    Op.SET_WATCHES2: RequestHandler(schemas.SetWatches2, _set_watches2),
+    Op.ADD_WATCH: RequestHandler(schemas.WatchesRequest, _add_watch),
+    Op.WHO_AM_I: RequestHandler(None, _who_am_i),
 }

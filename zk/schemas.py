@@ -1,7 +1,7 @@
-"""The messages of ZooKeeper's protocol, declared as Kafka's are in wire/messages. (zookeeper.jute)
+"""The messages of ZooKeeper's client protocol (zookeeper.jute), declared like Kafka's in wire/messages.
 
-Read-only servers came after the first clients: a ConnectRequest and its answer have a last byte, `read_only`, in
-version 1, and who asks without it is answered without it.
+Version 1 of ConnectRequest and ConnectResponse adds the `read_only` byte, which the earliest clients do not send. A
+response has the version of its request.
 """
 
 from __future__ import annotations

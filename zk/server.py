@@ -1,16 +1,15 @@
-"""A `Database` on the network, for every client that speaks ZooKeeper's protocol.
+"""A server that makes a `Database` available to ZooKeeper clients (ZooKeeperServer, ServerCnxnFactory).
 
     server = Server(database, secret)
-    await server.run(listeners)                Trio's listeners: TLS, or streams in memory
-    await server.run(port=, poller=)           a port whose connections one task watches: many clients, small requests
+    await server.run(listeners)                Trio listeners: TLS, or in-memory streams
+    await server.run(port=, poller=)           one task polls all sockets: faster for many clients with small requests
 
-The server accepts connections (zk/connection.py) and ends those that do not ask for a session. It holds back what tells of
-writes that the disk does not have yet: one sync at a time, for all that wait when it begins. It knows which connection
-speaks for which session, hands the events of transactions to the connections that watch, and ends connections whose session
-is over. Sessions outlive their connections and the server: they end when nobody has taken them up again in time
-(`Database.run`).
+The server accepts connections (zk/connection.py), and closes those that send no ConnectRequest or whose session has ended.
+It tracks the connection of each session and delivers watch events. It holds back packets that reveal unflushed writes, and
+runs one fsync at a time for all connections that are waiting when it starts.
 
-The secret makes the passwords with which clients take up their sessions; `Database.secret` keeps one on disk.
+Sessions outlive both connections and restarts, and expire if no client resumes them in time (`Database.run`). Their
+passwords are derived from the secret, which `Storage.secret` keeps on disk.
 """
 
 from __future__ import annotations
@@ -37,17 +36,20 @@ from zk.watches import Watches
 
 logger = logging.getLogger(__name__)
 
-HANDSHAKE_S = 10.0  # a connection must have asked for a session by then, and has half of it at least
-# Connections whose answers the disk has, and that go on together; when there are more, others come in between.
-RESUMED_AT_ONCE = 64
-ACCEPT_PAUSE_S = 0.1  # after the process ran out of file descriptors
+HANDSHAKE_S = 10.0  # A connection without a session is closed after half to all of this time.
+# The connections that resume after an fsync before other tasks get a turn.
+RESUME_BATCH_SIZE = 64
+ACCEPT_PAUSE_S = 0.1  # The pause after the process has run out of file descriptors.
 
 
 class Limits(NamedTuple):
-    """What clients may take. Names and defaults are ZooKeeper's, apart from max_connections, which it does not bound.
+    """The limits on clients. The defaults are ZooKeeper's, except that it has no default for `max_connections`.
 
-    tick_ms: sessions last from 2 to 20 of them, whatever a client asks for. max_connections_per_ip: 0 for any number.
-    max_operations: of one transaction, since nothing else is done meanwhile; 0: as many as a packet holds.
+    Attributes:
+        tick_ms: tickTime. By default, session timeouts range from 2 to 20 ticks.
+        max_connections_per_ip: maxClientCnxns; 0 means no limit.
+        max_operations: The operations in one multi, which blocks all other work; 0 means as many as fit into a packet.
+        four_letter_words: The allowed four-letter commands; None allows all.
     """
 
     tick_ms: int = 2000
@@ -61,17 +63,17 @@ class Limits(NamedTuple):
 
 
 class Latency:
-    """How long requests took, in seconds; 0 before the first."""
+    """Request latency statistics in seconds. They are 0 before the first request."""
 
     def __init__(self) -> None:
         self.count = 0
-        self.total = self.least = self.most = 0.0
+        self.total = self.minimum = self.maximum = 0.0
 
     def add(self, seconds: float, requests: int) -> None:
-        if seconds < self.least or not self.count:
-            self.least = seconds
-        if seconds > self.most:
-            self.most = seconds
+        if seconds < self.minimum or not self.count:
+            self.minimum = seconds
+        if seconds > self.maximum:
+            self.maximum = seconds
         self.total += seconds * requests
         self.count += requests
 
@@ -80,12 +82,20 @@ class Latency:
         return self.total / self.count if self.count else 0.0
 
     def __str__(self) -> str:
-        """Least, average and most, in ms, as ZooKeeper writes it."""
-        return f"{self.least * 1000:.0f}/{self.average * 1000:.4f}/{self.most * 1000:.0f}"
+        """Return min/avg/max in milliseconds, in ZooKeeper's format."""
+        return f"{self.minimum * 1000:.0f}/{self.average * 1000:.4f}/{self.maximum * 1000:.0f}"
 
 
 class Server:
-    """Serves the sessions of network clients. mode: what monitoring tools are told."""
+    """A standalone server, and the base class of leaders and followers.
+
+    Args:
+        super_digest: The digest ID (`zk.access.digest_id`) of a user that bypasses all ACLs.
+        start_blocking: Runs an fsync. The default is the database's way of running blocking work.
+
+    Attributes:
+        mode: The role that four-letter commands report.
+    """
 
     connection_class = Connection
     mode = "standalone"
@@ -100,9 +110,6 @@ class Server:
         super_digest: str | None = None,
         start_blocking: StartBlocking | None = None,
     ) -> None:
-        """start_blocking: how to sync; None: as the database does. super_digest: who authenticates with its user and
-        password may do everything. (`zk.access.digest_id`)
-        """
         self.database = database
         self.secret = secret
         self.limits = limits or Limits()
@@ -110,14 +117,14 @@ class Server:
         self.super_digest = super_digest
         self.watches: Watches[Connection] = Watches()
         self.connections: dict[Connection, None] = {}
-        self.answers: dict[str, tuple[Node, bytes]] = {}  # to getData, by path
-        self.unsent_bytes = 0  # for all clients together
+        self.response_cache: dict[str, tuple[Node, bytes]] = {}  # Cached getData responses by path.
+        self.unsent_bytes = 0  # The total of all connections.
         self.latency = Latency()
-        self.received = self.sent = 0  # packets of connections that have gone
+        self.received = self.sent = 0  # The packets of closed connections.
         self._by_session: dict[int, Connection] = {}
         self._by_ip: Counter[str] = Counter()
-        self._held: dict[Connection, None] = {}  # what they have to say waits for the disk
-        self._resumable: dict[Connection, None] = {}  # the disk has it, and they wait for their turn
+        self._held: dict[Connection, None] = {}  # Connections that wait for an fsync.
+        self._resumable: dict[Connection, None] = {}  # Connections that wait for their turn after it.
         self._start_blocking = start_blocking or self._start_in_task
         self._nursery: trio.Nursery
 
@@ -128,10 +135,10 @@ class Server:
         port: Port | None = None,
         poller: Poller | None = None,
     ) -> None:
-        """Serves until it is cancelled or the database closes; then every connection has ended."""
+        """Serve until cancelled or until the database closes, then close all connections."""
         try:
             async with trio.open_nursery() as self._nursery:
-                self._nursery.start_soon(self._end_silence)
+                self._nursery.start_soon(self._close_silent_connections)
                 for listener in listeners:
                     self._nursery.start_soon(trio.serve_listeners, self.serve, [listener])
                 if port is not None and poller is not None:
@@ -140,7 +147,7 @@ class Server:
                 try:
                     await trio.sleep_forever()
                 finally:
-                    self.database.unobserve(self)  # while tasks can still be started
+                    self.database.unobserve(self)  # Do it while the nursery can still start tasks.
         finally:
             if port is not None and poller is not None:
                 poller.remove(port.fileno())
@@ -153,13 +160,13 @@ class Server:
         try:
             socket = port.accept_nowait()
         except OSError as error:
-            logger.warning("no connection can be taken: %s", error)
+            logger.warning("Cannot accept a connection: %s", error)
             self._nursery.start_soon(self._accept_later, port, poller)
             return False
         if socket is None:
             return False
         transport = Polled(socket, poller)
-        if self._has_room(transport):
+        if self._is_within_limits(transport):
             transport.watch(self._open(transport).on_ready)
         else:
             socket.close()
@@ -170,34 +177,36 @@ class Server:
         poller.again(port.fileno())
 
     async def serve(self, stream: trio.abc.Stream) -> None:
-        """One client whose stream is Trio's, from the first byte to the last."""
+        """Serve one client on a Trio stream, and close the stream."""
         try:
             transport = Streamed(stream, address_of(stream))
-            if self._has_room(transport):
-                await self._talk(stream, transport, self._open(transport))
-        except (trio.BrokenResourceError, trio.TooSlowError, OSError):  # gone already, or no TLS
+            if self._is_within_limits(transport):
+                await self._serve_connection(stream, transport, self._open(transport))
+        except (trio.BrokenResourceError, trio.TooSlowError, OSError):  # The client has left, or TLS failed.
             pass
         except Exception:
-            logger.exception("the stream of a client ended by an error of ours")
+            logger.exception("Closing a client connection after an internal error")
         finally:
             await trio.aclose_forcefully(stream)
 
-    async def _talk(self, stream: trio.abc.Stream, transport: Streamed, connection: Connection) -> None:
+    async def _serve_connection(
+        self, stream: trio.abc.Stream, transport: Streamed, connection: Connection
+    ) -> None:
         try:
             with trio.fail_after(HANDSHAKE_S):
-                certified = await certified_name(stream)
-            if certified is not None:
-                if len(certified.encode()) > MAX_IDENTITY_BYTES:
+                subject = await certificate_subject(stream)
+            if subject is not None:
+                if len(subject.encode()) > MAX_IDENTITY_BYTES:
                     return
-                connection.who = (Identity("x509", certified), *connection.who)
+                connection.who = (Identity("x509", subject), *connection.who)
             await transport.run(connection.on_ready)
         finally:
             connection.hang_up()
 
-    def _has_room(self, transport: Transport) -> bool:
-        most = self.limits.max_connections_per_ip
+    def _is_within_limits(self, transport: Transport) -> bool:
+        maximum = self.limits.max_connections_per_ip
         is_full = len(self.connections) >= self.limits.max_connections
-        return not is_full and not (most and self._by_ip[host_of(transport)] >= most)
+        return not is_full and not (maximum and self._by_ip[host_of(transport)] >= maximum)
 
     def _open(self, transport: Transport) -> Connection:
         connection = self.connection_class(self, transport)
@@ -205,8 +214,8 @@ class Server:
         self._by_ip[host_of(transport)] += 1
         return connection
 
-    def forget(self, connection: Connection) -> None:
-        """It has ended."""
+    def remove_connection(self, connection: Connection) -> None:
+        """Remove a closed connection and its watches."""
         self.watches.remove_watcher(connection)
         del self.connections[connection]
         self._held.pop(connection, None)
@@ -220,8 +229,8 @@ class Server:
         if not self._by_ip[host]:
             del self._by_ip[host]
 
-    async def _end_silence(self) -> None:
-        """Ends connections that do not ask for a session."""
+    async def _close_silent_connections(self) -> None:
+        """Close connections that send no ConnectRequest in time."""
         silent: list[Connection] = []
         while True:
             await trio.sleep(HANDSHAKE_S / 2)
@@ -230,10 +239,10 @@ class Server:
                     connection.hang_up()
             silent = [connection for connection in self.connections if not connection.session_id]
 
-    # -- the disk
+    # -- waiting for the log
 
     def hold(self, connection: Connection) -> None:
-        """`resume` is called when the disk has what is written now."""
+        """Call `connection.resume` once the transactions that its packets reveal are committed."""
         self._held[connection] = None
         self._sync()
 
@@ -252,57 +261,57 @@ class Server:
             del self._held[connection]
         if self._held:
             self._sync()
-        for connection in ready[:RESUMED_AT_ONCE]:
+        for connection in ready[:RESUME_BATCH_SIZE]:
             connection.resume()
-        if rest := ready[RESUMED_AT_ONCE:]:
+        if rest := ready[RESUME_BATCH_SIZE:]:
             if not self._resumable:
                 self._nursery.start_soon(self._resume_rest)
             self._resumable.update(dict.fromkeys(rest))
 
     async def _resume_rest(self) -> None:
-        """A change of a znode that thousands watch is as many writes to sockets."""
+        """Resume connections in batches: a change that thousands of clients watch means thousands of socket writes."""
         while self._resumable:
             await trio.lowlevel.checkpoint()
-            some = list(islice(self._resumable, RESUMED_AT_ONCE))
-            for connection in some:
+            batch = list(islice(self._resumable, RESUME_BATCH_SIZE))
+            for connection in batch:
                 del self._resumable[connection]
-            for connection in some:
+            for connection in batch:
                 connection.resume()
 
     # -- sessions
 
     def password(self, session_id: int) -> bytes:
-        """What a client has to show to take up this session again."""
+        """Return the password that a client needs to resume a session."""
         return password(self.secret, session_id)
 
     def attach(self, connection: Connection) -> None:
-        """The connection speaks for its session from now on; another one that did ends."""
-        former = self._by_session.get(connection.session_id)
+        """Make a connection the owner of its session, and close the previous owner."""
+        previous = self._by_session.get(connection.session_id)
         self._by_session[connection.session_id] = connection
-        if former is not None:
-            former.hang_up()
+        if previous is not None:
+            previous.hang_up()
 
-    # -- what the database tells
+    # -- Observer
 
     def applied(self, txn: Txn, events: tuple[WatchEvent, ...]) -> None:
         packet, packed = b"", None
         for connection, event in self.watches.trigger(events):
             if event is not packed:
                 packet, packed = proto.event_packet(event), event
-            connection.tell_event(packet)
+            connection.send_event(packet)
         if isinstance(txn.body, CloseSessionTxn):
-            connection_of = self._by_session.pop(txn.session_id, None)
-            if connection_of is not None:
-                connection_of.session_ended()
+            owner = self._by_session.pop(txn.session_id, None)
+            if owner is not None:
+                owner.session_ended()
 
     def database_closed(self) -> None:
         self._nursery.cancel_scope.cancel()
 
 
-async def certified_name(stream: Any) -> str | None:
-    """The subject of the client's certificate as Java writes it (RFC 2253); None without TLS or certificate.
+async def certificate_subject(stream: Any) -> str | None:
+    """Complete the TLS handshake, and return the client certificate's subject in RFC 2253 form, as Java does.
 
-    Raises: BrokenResourceError.
+    Return None without TLS or without a certificate. Raise BrokenResourceError if the handshake fails.
     """
     if not isinstance(stream, trio.SSLStream):
         return None
@@ -311,10 +320,12 @@ async def certified_name(stream: Any) -> str | None:
     if not certificate:
         return None
     parts = [part for group in certificate["subject"] for part in group]
-    return ",".join(f"{_SHORT.get(name, name)}={_escaped(value)}" for name, value in reversed(parts))
+    return ",".join(
+        f"{_ATTRIBUTE_NAMES.get(name, name)}={_escaped(value)}" for name, value in reversed(parts)
+    )
 
 
-_SHORT = {
+_ATTRIBUTE_NAMES = {
     "commonName": "CN",
     "countryName": "C",
     "localityName": "L",

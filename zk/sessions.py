@@ -1,19 +1,17 @@
-"""The session table: who is connected, and until when it is believed to live. Pure: the time and the secret
-come in.
+"""The table of live sessions and their deadlines (SessionTrackerImpl).
 
-Two clocks go in, and they must not be mixed up: `wall_ms` makes session ids (they must differ after a
-restart), `now_ms` of a clock that never goes back measures timeouts.
+It has no I/O: callers pass in the time and the secret.
 
-A session exists in the log as a CreateSessionTxn and a CloseSessionTxn, and between them in every snapshot
-(id and timeout): so the ephemeral znodes of clients survive a restart of the server, and their sessions get a
-whole timeout to come back.
+It uses two clocks. `wall_ms` seeds session IDs, which must differ after a restart. The monotonic `now_ms` measures timeouts.
 
-The sessions of a store that lives in this process (`EMBEDDED_SERVER_ID` in the highest byte of the id, where
-ZooKeeper puts the number of the server) never expire: they last as long as the process. Whoever opens the
-directory next knows them by that byte and ends them.
+A session begins with a CreateSessionTxn and ends with a CloseSessionTxn, and every snapshot in between has its ID and
+timeout. So ephemeral znodes survive a restart of the server, after which each session gets a full timeout to reconnect.
 
-Expiry is one heap with an entry for each session. A sign of life only notes the new time; the entry is
-corrected when it comes to the top.
+The highest byte of a session ID is the server's ID. In-process sessions have `EMBEDDED_SERVER_ID` there. They never expire,
+and the next process that opens the directory recognizes them by that byte and closes them.
+
+Expiry uses a heap with one entry per session. A touch only updates the session's deadline, and the entry is corrected when
+it reaches the top.
 """
 
 from __future__ import annotations
@@ -23,16 +21,14 @@ import heapq
 from zk.transactions import CloseSessionTxn, CreateSessionTxn, Txn
 
 EMBEDDED_SERVER_ID = 0x7E
-NETWORK_SERVER_ID = 1  # as a ZooKeeper that stands alone has it
+NETWORK_SERVER_ID = 1  # The ID of a standalone ZooKeeper.
 PASSWORD_BYTES = 16
-MIN_TICKS, MAX_TICKS = 2, 20  # ZooKeeper's minSessionTimeout and maxSessionTimeout, in ticks
-RETRY_MS = 1000  # a session whose end could not be written is named again after this time
+MIN_TICKS, MAX_TICKS = 2, 20  # The defaults of minSessionTimeout and maxSessionTimeout.
+RETRY_MS = 1000  # `expired` returns a session again after this time if it could not be closed.
 
 
 def first_session_id(server_id: int, wall_ms: int) -> int:
-    """High byte: the server; five bytes of time; two for counting on.
-    (SessionTrackerImpl.initializeNextSessionId)
-    """
+    """Return an ID with one byte of server ID, five of time and two for a counter (initializeNextSessionId)."""
     return server_id << 56 | (wall_ms << 24 & 0xFFFF_FFFF_FFFF_FFFF) >> 8
 
 
@@ -55,7 +51,7 @@ def negotiated_timeout_ms(
 
 
 class Session:
-    """One session. expires_at_ms: on the clock that never goes back; None: never."""
+    """A live session. `expires_at_ms` is on the monotonic clock, and None if the session never expires."""
 
     __slots__ = ("expires_at_ms", "id", "timeout_ms")
 
@@ -66,12 +62,10 @@ class Session:
 
 
 class SessionTable:
-    """The living sessions."""
-
     def __init__(self) -> None:
         self._sessions: dict[int, Session] = {}
-        self._last_id: dict[int, int] = {}  # by server id
-        self._due: list[tuple[int, int]] = []  # heap of (not before this time, session id)
+        self._last_id: dict[int, int] = {}  # by server ID
+        self._expiry_heap: list[tuple[int, int]] = []  # A heap of (earliest expiry, session ID).
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -83,20 +77,20 @@ class SessionTable:
         return list(self._sessions)
 
     def timeouts_ms(self) -> dict[int, int]:
-        """What a snapshot keeps."""
+        """Return the timeout of each session by ID, as a snapshot stores them."""
         return {session.id: session.timeout_ms for session in self._sessions.values()}
 
     def get(self, session_id: int) -> Session | None:
         return self._sessions.get(session_id)
 
     def next_id(self, server_id: int, wall_ms: int) -> int:
-        """An id that no session has had, and none has after this call."""
+        """Return a session ID that has never been used."""
         last = self._last_id.get(server_id, 0)
         self._last_id[server_id] = max(first_session_id(server_id, wall_ms), last + 1)
         return self._last_id[server_id]
 
     def apply(self, txn: Txn, now_ms: int) -> None:
-        """Follows the log: sessions begin and end there."""
+        """Add or remove a session if the transaction creates or closes one."""
         if isinstance(txn.body, CreateSessionTxn):
             self.add(txn.session_id, txn.body.timeout_ms, now_ms)
         elif isinstance(txn.body, CloseSessionTxn):
@@ -107,10 +101,10 @@ class SessionTable:
         self._sessions[session_id] = Session(session_id, timeout_ms, expires_at_ms)
         self._last_id[session_id >> 56] = max(session_id, self._last_id.get(session_id >> 56, session_id))
         if expires_at_ms is not None:
-            heapq.heappush(self._due, (expires_at_ms, session_id))
+            heapq.heappush(self._expiry_heap, (expires_at_ms, session_id))
 
     def touch(self, session_id: int, now_ms: int) -> bool:
-        """A sign of life. False: the session is over."""
+        """Restart a session's timeout. Return False if the session does not exist."""
         session = self._sessions.get(session_id)
         if session is None:
             return False
@@ -119,46 +113,47 @@ class SessionTable:
         return True
 
     def touch_all(self, now_ms: int) -> None:
-        """After a restart: nobody could give a sign of life before."""
+        """Restart all timeouts, because clients could not reach the server before it started."""
         for session_id in self._sessions:
             self.touch(session_id, now_ms)
 
-    def expired(self, now_ms: int, most: int) -> list[int]:
-        """Up to `most` sessions whose time is up, to be ended by a CloseSession each."""
-        over: list[int] = []
-        while self._due and self._due[0][0] <= now_ms and len(over) < most:
-            _, session_id = heapq.heappop(self._due)
+    def expired(self, now_ms: int, limit: int) -> list[int]:
+        """Return up to `limit` expired sessions, for each of which the caller must submit a CloseSession."""
+        expired_ids: list[int] = []
+        while self._expiry_heap and self._expiry_heap[0][0] <= now_ms and len(expired_ids) < limit:
+            _, session_id = heapq.heappop(self._expiry_heap)
             session = self._sessions.get(session_id)
             if session is None or session.expires_at_ms is None:
                 continue
-            again_ms = session.expires_at_ms
-            if again_ms <= now_ms:
-                over.append(session_id)
-                again_ms = now_ms + RETRY_MS
-            heapq.heappush(self._due, (again_ms, session_id))
-        return over
+            check_at_ms = session.expires_at_ms
+            if check_at_ms <= now_ms:
+                expired_ids.append(session_id)
+                check_at_ms = now_ms + RETRY_MS
+            heapq.heappush(self._expiry_heap, (check_at_ms, session_id))
+        return expired_ids
 
     def next_expiry_ms(self) -> int | None:
-        """When to ask `expired` again, on the clock that never goes back; None: no session can expire."""
-        return self._due[0][0] if self._due else None
+        """Return the monotonic time at which to call `expired` again, or None if no session can expire."""
+        return self._expiry_heap[0][0] if self._expiry_heap else None
 
 
 def password(secret: bytes, session_id: int) -> bytes:
-    """What a client must show to take up its session again: 16 bytes that only who knows the secret can make."""
-    import hashlib  # brings OpenSSL with it, and a broker without network clients never needs it
+    """Return the 16-byte password for resuming a session, which cannot be computed without the secret."""
+    import hashlib  # This loads OpenSSL, which a broker without network clients never needs.
 
     raw = session_id.to_bytes(8, "big", signed=True)
     return hashlib.blake2b(raw, digest_size=PASSWORD_BYTES, key=secret).digest()
 
 
 def shared_password(session_id: int) -> bytes:
-    """As `password`, in an ensemble: what all its servers can make, Apache's too. It keeps out mistakes, and nobody else.
+    """Return a session's password in an ensemble, where every server, including Apache's, must compute the same.
 
-    16 bytes of Java's generator of random numbers, begun with the session's id. (ZooKeeperServer.generatePasswd)
+    It is 16 bytes of java.util.Random, seeded with the session ID (ZooKeeperServer.generatePasswd). It guards against
+    mistakes, but not against attackers.
     """
     state = (session_id ^ 0xB3415C00 ^ 0x5DEECE66D) & 0xFFFF_FFFF_FFFF
-    made = b""
-    while len(made) < PASSWORD_BYTES:
+    result = b""
+    while len(result) < PASSWORD_BYTES:
         state = (state * 0x5DEECE66D + 0xB) & 0xFFFF_FFFF_FFFF
-        made += (state >> 16).to_bytes(4, "little")
-    return made
+        result += (state >> 16).to_bytes(4, "little")
+    return result

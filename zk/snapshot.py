@@ -1,16 +1,16 @@
-"""A whole tree as the bytes of one file, in the format of ZooKeeper's FileSnap.
+"""Encode and decode snapshots in the format of ZooKeeper's FileSnap.
 
-    FileHeader          magic "ZKSN", version 2, database id -1 sessions            count, then id (8) and
-    timeout in ms (4) ACL lists           count, then number (8) and the list; znodes refer to the number; -1
-    is world:anyone with all rights znodes              path, data, ACL's number, StatPersisted; parents
-    first; the root's path is ""; the path "/" ends them seal                Adler-32 of everything before
-    (8), and the string "/"
+    header      magic "ZKSN", version 2, database ID -1
+    sessions    a count, then the ID (8 bytes) and the timeout in ms (4) of each
+    ACL cache   a count, then the number (8) and the entries of each ACL; number -1 is the open ACL
+    znodes      path, data, ACL number and StatPersisted, parents first; the root's path is "", and "/" ends the list
+    seal        the Adler-32 of everything before it (8), and the string "/"
 
-Newer servers put a digest and the zxid behind the seal; we read up to it. Our snapshots are of one moment; a
-ZooKeeper's may hold later effects than its name says ("fuzzy"), and become right when the log is applied over
-them.
+Newer ZooKeeper releases append a digest and the zxid after the seal, which are ignored. Snapshots written here are
+consistent. ZooKeeper's are fuzzy: they may contain later transactions than their name says, and replaying the log makes
+them consistent.
 
-Loading is most of a store's start, so its loop is written out: 2-3 us a znode.
+Loading a snapshot is most of a store's startup, so that loop is optimized by hand, to 2-3 us per znode.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from zk.tree import Node
 _HEADER = struct.Struct(">4siq")
 HEADER = _HEADER.pack(b"ZKSN", 2, -1)
 _SESSION = struct.Struct(">qi")
-# Number of the ACL list; czxid mzxid ctime mtime versions owner pzxid.
+# ACL number, czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral owner, pzxid.
 _ACL_AND_STAT = struct.Struct(">qqqqqiiiqq")
-_REST_OF_NODE = struct.Struct(">qqqqqiiiqqi")  # the same, and the length of the next path
+_REST_OF_NODE = struct.Struct(">qqqqqiiiqqi")  # The same, and the length of the next path.
 _END_OF_NODES = pack_string("/")
 _OPEN_ACL_NUMBER = -1
 
 
 class Snapshot(NamedTuple):
-    """zxid: the last transaction in it. nodes: parents before children. sessions: id -> timeout in ms."""
+    """The state after the transaction `zxid`. `nodes` has parents before children, and `sessions` maps IDs to timeouts."""
 
     zxid: int
     nodes: dict[str, Node]
@@ -61,7 +61,7 @@ def encode(snapshot: Snapshot) -> bytes:
 
 
 def _encode_nodes(nodes: Mapping[str, Node], numbers: dict[tuple[Acl, ...], int]) -> list[bytes]:
-    """Gives every ACL list that it meets a number."""
+    """Encode the znodes, and add each new ACL to `numbers`."""
     pieces: list[bytes] = []
     for path, node in nodes.items():
         number = numbers.setdefault(node.acl, len(numbers))
@@ -74,9 +74,9 @@ def _encode_nodes(nodes: Mapping[str, Node], numbers: dict[tuple[Acl, ...], int]
 
 
 def decode(zxid: int, raw: bytes) -> Snapshot:
-    """Raises: JuteError."""
+    """Decode a snapshot file. Raise JuteError if it is corrupt."""
     if raw[: _HEADER.size] != HEADER:
-        raise JuteError("this is no snapshot")
+        raise JuteError("the file is not a snapshot")
     reader = Reader(raw, _HEADER.size)
     sessions = {reader.i64(): reader.i32() for _ in range(reader.count(_SESSION.size))}
     acls = {reader.i64(): reader.acl() for _ in range(reader.count(12))}
@@ -85,18 +85,19 @@ def decode(zxid: int, raw: bytes) -> Snapshot:
         nodes, end = _decode_nodes(raw, reader.pos, acls)
         seal: int = LONG.unpack_from(raw, end)[0]
     except (struct.error, KeyError, UnicodeDecodeError) as error:
-        raise JuteError(
-            f"the znodes are cut off, garbled or of a kind that is not served: {error!r}"
-        ) from None
+        raise JuteError(f"the znodes are truncated, corrupt or in an unsupported format: {error!r}") from None
     if adler32(memoryview(raw)[:end]) != seal:
         raise JuteError("the checksum is wrong")
     return Snapshot(zxid, nodes, sessions)
 
 
 def _decode_nodes(raw: bytes, pos: int, acls: Mapping[int, tuple[Acl, ...]]) -> tuple[dict[str, Node], int]:
-    """The znodes from `pos`, and where they end. A slice past the end is short, so the next unpack fails.
+    """Return the znodes that start at `pos`, and the position after them.
 
-    Raises: struct.error, KeyError, UnicodeDecodeError.
+    Slices need no bounds check: one past the end is merely short, and the next unpack then fails.
+
+    Raises:
+        struct.error, KeyError, UnicodeDecodeError: The data is corrupt.
     """
     nodes: dict[str, Node] = {}
     unpack_length, unpack_rest, new = INT.unpack_from, _REST_OF_NODE.unpack_from, tuple.__new__

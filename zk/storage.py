@@ -1,26 +1,24 @@
-"""Where transactions become durable: a directory with a log and snapshots, in ZooKeeper's own formats and
-under its names.
+"""The transaction log and the snapshots of a store, in ZooKeeper's formats and with its file names (FileTxnSnapLog).
 
-    <directory>/.lock                      held as long as the store is open
-    <directory>/.session-secret            what the passwords of network sessions are made from
-    <directory>/.reserve                   room for a full disk (zk/disk_reserve.py)
-    <directory>/version-2/log.<zxid>       transactions, the first of which has this number in hex (zk/txnlog.py)
-    <directory>/version-2/snapshot.<zxid>  the tree after this transaction (zk/snapshot.py)
+    <directory>/.lock                      held while the store is open
+    <directory>/.session-secret            the secret for the passwords of network sessions
+    <directory>/.reserve                   space for writes on a full disk (zk/disk_reserve.py)
+    <directory>/version-2/log.<zxid>       transactions from this hexadecimal zxid on (zk/txnlog.py, zk/log_directory.py)
+    <directory>/version-2/snapshot.<zxid>  the state after this transaction (zk/snapshot.py)
 
-`append` writes one record and returns when the kernel has it; a crash of the process loses nothing from then
-on. Durability against a crash of the machine is apart: `unsynced` hands out what to sync, its `run` may be
-called in a thread while more is appended, and `synced` takes note. One run covers everything appended before
-it (group commit).
+`append` writes one record to the kernel, after which it survives a process crash. Surviving a power failure takes three more
+steps: `unsynced` returns a job, the job runs in any thread while appends continue, and `synced` records the result. One job
+covers everything appended before it runs (group commit).
 
-After a snapshot a new log file is begun. The two latest snapshots are kept, and the log from the older one
-on: if the latest turns out damaged, nothing is lost. A crash at any point leaves files that mean the same: a
-snapshot counts from its rename on, and a log file that a snapshot covers is only slow.
+Each snapshot starts a new log file. The store keeps the two latest snapshots and the log from the older one on, so a corrupt
+latest snapshot loses nothing. A crash at any point leaves equivalent files: a snapshot exists only once it is renamed, and a
+log file that a snapshot covers merely slows down startup.
 
-Opening replays the log over the latest snapshot, and cuts off what a crash left at the end of the last file; that is kept
-in cut.<name>, and a line says so, since a damaged record looks the same and takes along those behind it. A member of an
-ensemble may have acknowledged what is gone, so it counts as one whose disk was replaced (zk/ensemble/quorum.py).
-What no crash leaves (zk/txnlog.py), or a gap between the transactions, is an error: to go on would be to
-forget what was acknowledged.
+Opening replays the log over the latest snapshot, and truncates a torn record at the end of the last file. A corrupt record
+looks the same and hides the records after it, so the removed bytes are saved in cut.<name> and a warning is logged. A
+server of an ensemble may have acknowledged them, so it becomes provisional, as after a disk replacement
+(zk/ensemble/quorum.py). Damage that a crash cannot cause (zk/txnlog.py) and gaps between zxids are errors, because
+continuing would lose acknowledged writes.
 """
 
 from __future__ import annotations
@@ -45,16 +43,15 @@ from zk.transactions import Txn, changes_of, decode, encode
 
 logger = logging.getLogger(__name__)
 
-MAX_TXN_BYTES = 0xFFFFF + 1024  # jute.maxbuffer and its extrasize: a ZooKeeper can read no more
+MAX_TXN_BYTES = 0xFFFFF + 1024  # jute.maxbuffer plus its extrasize: the most that ZooKeeper can read.
 SNAPSHOTS_KEPT = 2
-# A log file is longer than it has to be by up to so much: a sync that need not write the file's length takes a fifth less
-# time.
-ROOM_BYTES = 64 * 1024
+# A log file is preallocated by up to this much, because an fsync that need not update the length is a fifth faster.
+PREALLOCATION_BYTES = 64 * 1024
 SECRET_NAME = ".session-secret"
 SECRET_BYTES = 32
 RESERVE_NAME = ".reserve"
-MEMBER_NAME = "memberSince"  # of a member of an ensemble (zk/ensemble/replica.py)
-_HARMLESS_NAMES = frozenset(
+MEMBER_NAME = "memberSince"  # Marks a full member of an ensemble (zk/ensemble/replica.py).
+_EXPECTED_NAMES = frozenset(
     (
         LOCK_NAME,
         SECRET_NAME,
@@ -71,21 +68,26 @@ Arguments = TypeVarTuple("Arguments")
 
 
 class Recovery(NamedTuple):
-    """What opening found.
+    """What opening a store found.
 
-    snapshot_zxid: of the snapshot it began with (0: none). replayed: transactions applied over it. cut_bytes:
-    length of the torn tail. bad_snapshots: names of newer snapshots that could not be read, with the reason.
+    Attributes:
+        snapshot_zxid: The snapshot that was loaded, or 0 if there was none.
+        replayed: The number of transactions that were applied after it.
+        truncated_bytes: The length of the truncated tail.
+        bad_snapshots: The newer snapshots that could not be read, each with the reason.
     """
 
     snapshot_zxid: int
     replayed: int
-    cut_bytes: int
+    truncated_bytes: int
     bad_snapshots: tuple[str, ...]
 
 
 class SyncJob:
-    """Makes durable what is written when `run` begins, which may be more than when the job was made. zxid: up to here; valid
-    when it has run.
+    """An fsync of everything that is written when `run` starts, which may be more than when the job was created.
+
+    Attributes:
+        zxid: After `run`, the last transaction that is durable.
     """
 
     def __init__(self, storage: Storage, directories: list[str]) -> None:
@@ -94,14 +96,16 @@ class SyncJob:
         self.directories = directories
 
     def run(self) -> None:
-        """Blocks, and may be called in any thread while more is written.
+        """Flush the files. This blocks, and may run in any thread while appends continue.
 
-        Raises: OSError; then nobody knows what is durable, and the store must not be written any more. Only where no
-        descriptor was left for a directory, nothing is lost (`put_off`).
+        Raises:
+            OSError: What is durable is now unknown, and the store must not be written again. The exception is a lack of file
+                descriptors for a directory, which loses nothing (`Storage.postpone`).
         """
         storage = self._storage
-        zxid = storage.last_zxid  # first: what comes later may stand in a file that is not looked at here
-        log, retired = storage._log, tuple(storage._retired)  # in this order: a log may retire in between
+        zxid = storage.last_zxid  # Read it first: later appends may go to a file that this job misses.
+        # In this order, because the log may roll in between.
+        log, retired = storage._log, tuple(storage._retired)
         for file in (*(file for _, file in retired), log):
             if file is not None:
                 file.fsync()
@@ -111,9 +115,7 @@ class SyncJob:
 
 
 class Storage:
-    """The files of one store, open for this process alone. Synchronous and not thread-safe, `SyncJob.run` and
-    `write_snapshot` apart.
-    """
+    """The locked files of one store. Only `SyncJob.run` and `write_snapshot` may be called from other threads."""
 
     def __init__(self, files: Files, directory: str, log_directory: str | None, lock: FileLock) -> None:
         self._files = files
@@ -122,18 +124,19 @@ class Storage:
         self._data = f"{directory}/{DATA_NAME}"
         self._logs = f"{self.log_directory}/{DATA_NAME}"
         self._lock = lock
-        self._log: File | None = None  # the next append begins a file if there is none
-        self._size = 0  # of the current file, as far as it is good
-        self._torn = False  # bytes of a failed write may stand behind `_size`
-        self._room = 0  # up to here there are zeros behind `_size`; 0: there are none
-        self._retired: list[tuple[int, File]] = []  # complete, but not yet synced: last zxid in it, file
+        self._log: File | None = None  # If None, the next append creates a file.
+        self._size = 0  # The end of the last complete record in the current file.
+        self._has_torn_write = False  # Bytes of a failed write may follow `_size`.
+        self._preallocated_end = 0  # The end of the preallocated zeros after `_size`, or 0 if there are none.
+        # (last zxid, file) of rolled files that are not flushed yet.
+        self._retired: list[tuple[int, File]] = []
         self._dirty_directories: list[str] = []
         self._dirty = False
         self._reserve: Reserve | None = None
         self.last_zxid = 0
-        self.latest = b""  # the last transaction that was appended, as the log has it
-        self.is_member = False  # it is no newcomer in an ensemble
-        # Changes of znodes appended or replayed since: what the next start has to replay.
+        self.latest = b""  # The last appended transaction, encoded.
+        self.is_member = False  # The server is a full member of an ensemble, not a provisional one.
+        # The znode changes since the last snapshot, which the next startup would have to replay.
         self.since_snapshot = 0
 
     # -- opening
@@ -148,13 +151,16 @@ class Storage:
         lock: FileLock | None = None,
         log_directory: str | None = None,
     ) -> tuple[Storage, Recovery]:
-        """Opens or makes a store: calls `restore` with the latest snapshot, if there is one, and `apply` with
-        every later transaction.
+        """Open or create a store. Call `restore` with the latest snapshot, if any, and `apply` with each later transaction.
 
-        lock: what `hand_over` returned.
-        Raises: DirectoryInUse, ForeignDirectory, CorruptStore, OSError.
+        Args:
+            lock: The result of `hand_over`, when reopening.
+            log_directory: ZooKeeper's dataLogDir; None keeps the log in `directory`.
+
+        Raises:
+            DirectoryInUse, ForeignDirectory, CorruptStore, OSError: The directory cannot be used.
         """
-        made = [] if lock else _make_directory(files, directory, log_directory)
+        changed_directories = [] if lock else _make_directory(files, directory, log_directory)
         view = with_log_directory(files, directory, log_directory)
         lock = lock or view.lock(f"{directory}/{LOCK_NAME}")
         if lock is None:
@@ -165,8 +171,8 @@ class Storage:
             check_log_directory(files, directory, log_directory)
             storage = cls(view, directory, log_directory, lock)
             if files.mkdir(storage._data):
-                made = [*made, directory, storage._data]
-            storage._dirty_directories = made
+                changed_directories = [*changed_directories, directory, storage._data]
+            storage._dirty_directories = changed_directories
             return storage, storage._recover(restore, apply)
         except BaseException:
             lock.release()
@@ -188,15 +194,19 @@ class Storage:
         if snapshot is not None:
             restore(snapshot)
             self.last_zxid = snapshot.zxid
-        replayed, cut_bytes = self._replay(logs, apply)
+        replayed, truncated_bytes = self._replay(logs, apply)
         if bad and self.last_zxid < found[-1][0]:
             self.leave_ensemble()
-        return Recovery(snapshot.zxid if snapshot else 0, replayed, cut_bytes, tuple(bad))
+        return Recovery(snapshot.zxid if snapshot else 0, replayed, truncated_bytes, tuple(bad))
 
     def _load_snapshot(
         self, found: list[tuple[int, str]], logged_from: int | None
     ) -> tuple[Snapshot | None, list[str]]:
-        """The latest that can be read. Only the log makes up for a later one, and none stands before a leader's snapshot."""
+        """Return the latest readable snapshot, and the errors of the newer ones.
+
+        An older snapshot can replace a newer one only if the log covers the difference. That is not so for a snapshot
+        that came from a leader, which no log precedes.
+        """
         bad: list[str] = []
         for zxid, name in reversed(found):
             try:
@@ -204,20 +214,25 @@ class Storage:
             except (JuteError, OSError) as error:
                 is_logged = not zxid or (logged_from is not None and logged_from <= zxid)
                 if isinstance(error, OSError) and (error.errno in OUT_OF_DESCRIPTORS or not is_logged):
-                    raise  # the next try may go well
+                    raise  # The error may be transient.
                 if not is_logged and logged_from is not None:
                     raise self._corrupt(
                         f"{name} cannot be read ({error}), and the log begins behind it"
                     ) from None
                 bad.append(f"{name}: {error}")
-                logger.warning("%s/%s cannot be read, an older one is taken: %s", self._data, name, error)
+                logger.warning(
+                    "Falling back to an older snapshot, because %s/%s cannot be read: %s",
+                    self._data,
+                    name,
+                    error,
+                )
         return None, bad
 
     def _replay(self, found: list[tuple[int, str]], apply: Callable[[Txn], object]) -> tuple[int, int]:
-        """Applies what is later than the snapshot. Returns (transactions applied, bytes cut off)."""
+        """Apply the transactions after the snapshot. Return their number, and the number of bytes truncated."""
         covered = self.last_zxid
         first = max((index for index, (zxid, _) in enumerate(found) if zxid <= covered + 1), default=0)
-        replayed = cut_bytes = 0
+        replayed = truncated_bytes = 0
         for begin_zxid, name in found[first:]:
             path = f"{self._logs}/{name}"
             raw = self._files.read(path)
@@ -225,14 +240,14 @@ class Storage:
             replayed += self._apply_records(path, raw, records, apply)
             reached = records[-1][0] if records else begin_zxid - 1
             if reached >= covered and (torn := raw[end:].rstrip(b"\0")):
-                self._keep_cut(name, torn, end)
+                self._save_truncated_tail(name, torn, end)
                 self.leave_ensemble()
             if name == found[-1][1] and end and covered < reached == self.last_zxid:
-                cut_bytes = len(raw) - end
-                self._continue_file(path, end, cut_bytes)
-            elif reached > covered:  # whoever wrote it may have been killed before it was synced
+                truncated_bytes = len(raw) - end
+                self._resume_file(path, end, truncated_bytes)
+            elif reached > covered:  # Its writer may have been killed before flushing it.
                 self._retired.append((reached, self._files.open(path)))
-        return replayed, cut_bytes
+        return replayed, truncated_bytes
 
     def _apply_records(
         self, path: str, raw: bytes, records: list[tuple[int, int, int]], apply: Callable[[Txn], object]
@@ -241,19 +256,21 @@ class Storage:
         for zxid, start, end in records:
             if zxid <= self.last_zxid:
                 continue
-            self._check_next(zxid, path)
+            self._check_no_gap(zxid, path)
             try:
                 txn = decode(raw[start:end])
             except JuteError as error:
-                raise self._corrupt(f"{path} holds at byte {start} what cannot be read: {error}") from None
+                raise self._corrupt(
+                    f"{path} has an unreadable transaction at byte {start}: {error}"
+                ) from None
             apply(txn)
             self.last_zxid = zxid
             self.since_snapshot += changes_of(txn)
             applied += 1
         return applied
 
-    def _check_next(self, zxid: int, path: str) -> None:
-        if zxid != self.last_zxid + 1 and not _new_epoch(self.last_zxid, zxid):
+    def _check_no_gap(self, zxid: int, path: str) -> None:
+        if zxid != self.last_zxid + 1 and not _starts_new_epoch(self.last_zxid, zxid):
             raise self._corrupt(
                 f"transactions 0x{self.last_zxid + 1:x} to 0x{zxid - 1:x} are missing before {path}"
             )
@@ -263,38 +280,39 @@ class Storage:
             f"{self.directory}: {what}. Restore the files from a backup, or choose another directory"
         )
 
-    def _keep_cut(self, name: str, cut: bytes, position: int) -> None:
+    def _save_truncated_tail(self, name: str, tail: bytes, position: int) -> None:
         kept = f"{self._data}/cut.{name}"
         try:
             file = self._files.open(kept, create=True)
             try:
                 file.truncate(0)
-                file.pwritev([cut], len(cut), 0)
+                file.pwritev([tail], len(tail), 0)
             finally:
                 file.close()
         except OSError as error:
-            kept = f"nowhere ({error.strerror})"
+            kept = f"no file ({error.strerror})"
         logger.warning(
-            "%s/%s holds no whole transaction at byte %d: it ends there, and the %d bytes behind are kept in %s",
+            "Truncating %s/%s at byte %d, where a transaction is torn or corrupt; the %d bytes after it are saved in %s",
             self._logs,
             name,
             position,
-            len(cut),
+            len(tail),
             kept,
         )
 
-    def _continue_file(self, path: str, end: int, cut_bytes: int) -> None:
+    def _resume_file(self, path: str, end: int, truncated_bytes: int) -> None:
         self._log = self._files.open(path)
         self._size = end
-        self._dirty = True  # what the kernel still had may be newer than what the disk has
+        self._dirty = True  # The page cache may be ahead of the disk.
         if self._data not in self._dirty_directories:
-            self._dirty_directories.append(self._data)  # the file's name as well
-        if cut_bytes:
+            self._dirty_directories.append(self._data)  # The same goes for the file's name.
+        if truncated_bytes:
             self._log.truncate(end)
 
     def leave_ensemble(self) -> None:
-        """From here on it is a newcomer: what it has may differ from what it acknowledged. So it is with one that goes on
-        alone, and gives its transactions numbers that others use, too. Raises: OSError.
+        """Make this server provisional, because its log may differ from what it acknowledged. Raise OSError.
+
+        This also applies to a server that continues standalone, which assigns zxids that the ensemble uses too.
         """
         if self.is_member:
             self.is_member = False
@@ -304,9 +322,11 @@ class Storage:
     # -- appending
 
     def append(self, txn: Txn) -> None:
-        """Returns when the kernel has the transaction.
+        """Write a transaction to the log, without flushing it.
 
-        Raises: OSError, and the log is as before; ValueError if it is larger than MAX_TXN_BYTES.
+        Raises:
+            OSError: The log is unchanged.
+            ValueError: The transaction is larger than MAX_TXN_BYTES.
         """
         raw = encode(txn)
         record = txnlog.record_of(raw)
@@ -335,38 +355,36 @@ class Storage:
             self._reserve.fill()
 
     def keep_reserve(self, size: int) -> None:
-        """Keep so many bytes for a disk that is full."""
+        """Set aside `size` bytes for writes on a full disk."""
         self._reserve = Reserve(self._files, f"{self.directory}/{RESERVE_NAME}", size)
         self._reserve.fill()
 
     def _append(self, zxid: int, record: bytes) -> None:
-        """Raises: OSError, and the log is as before."""
-        log = self._log if self._log is not None else self._begin_file(zxid)
-        if self._torn:
-            self._cut(log)
-        if self._size + len(record) > self._room:
-            self._room = self._size + len(record) + ROOM_BYTES
-            log.make_room(self._room)
+        """Write a record. If this raises OSError, the log is unchanged."""
+        log = self._log if self._log is not None else self._create_log_file(zxid)
+        if self._has_torn_write:
+            self._truncate_tail(log)
+        if self._size + len(record) > self._preallocated_end:
+            self._preallocated_end = self._size + len(record) + PREALLOCATION_BYTES
+            log.make_room(self._preallocated_end)
         try:
             log.pwritev([record], len(record), self._size)
         except OSError:
-            self._torn = True
-            self._mend(log)
+            self._has_torn_write = True
+            self._remove_torn_write(log)
             raise
 
-    def _mend(self, log: File) -> None:
-        """Takes away what a failed write left, so that a crash now does not leave it to be found; else the
-        next append does.
-        """
+    def _remove_torn_write(self, log: File) -> None:
+        """Try to remove the bytes of a failed write before a crash can preserve them. Otherwise the next append does it."""
         with suppress(OSError):
-            self._cut(log)
+            self._truncate_tail(log)
 
-    def _cut(self, log: File) -> None:
-        """Ends the file where its good part ends. Raises: OSError."""
+    def _truncate_tail(self, log: File) -> None:
+        """Truncate the file after its last complete record. Raise OSError."""
         log.truncate(self._size)
-        self._torn, self._room = False, 0
+        self._has_torn_write, self._preallocated_end = False, 0
 
-    def _begin_file(self, zxid: int) -> File:
+    def _create_log_file(self, zxid: int) -> File:
         path = f"{self._logs}/log.{zxid:x}"
         log = self._files.open(path, create=True)
         try:
@@ -376,40 +394,45 @@ class Storage:
             log.close()
             self._files.unlink(path)
             raise
-        self._log, self._size, self._torn, self._room = log, len(txnlog.HEADER), False, 0
+        self._log, self._size, self._has_torn_write, self._preallocated_end = (
+            log,
+            len(txnlog.HEADER),
+            False,
+            0,
+        )
         if self._data not in self._dirty_directories:
             self._dirty_directories.append(self._data)
         return log
 
     @property
     def is_dirty(self) -> bool:
-        """Something is written that the disk may not have, and no sync has begun that covers it."""
+        """Whether something has been written that no started fsync covers."""
         return bool(self._dirty or self._retired or self._dirty_directories)
 
     def unsynced(self) -> SyncJob | None:
-        """What would make everything appended so far durable; None: it is."""
+        """Return a job that makes all appends durable, or None if there is nothing to flush."""
         if not self.is_dirty:
             return None
         directories, self._dirty_directories = self._dirty_directories, []
         self._dirty = False
         return SyncJob(self, directories)
 
-    def put_off(self, job: SyncJob) -> None:
-        """The next job covers what this one was to."""
+    def postpone(self, job: SyncJob) -> None:
+        """Leave the work of a job that could not run to the next one."""
         self._dirty_directories += [each for each in job.directories if each not in self._dirty_directories]
         self._dirty = True
 
     def synced(self, job: SyncJob) -> None:
-        """`job` has run without an error."""
+        """Record that a job succeeded, and close the retired files that it flushed."""
         done = [file for zxid, file in self._retired if zxid <= job.zxid]
         self._retired = self._retired[len(done) :]
         for file in done:
             file.close()
 
-    # -- the secret of sessions
+    # -- the secret for session passwords
 
     def secret(self, random_bytes: Callable[[int], bytes]) -> bytes:
-        """32 bytes that are the same every time, drawn at the first. Blocks. Raises: OSError."""
+        """Return the store's 32-byte secret, generating it on first use. This blocks, and raises OSError."""
         path = f"{self.directory}/{SECRET_NAME}"
         file = self._files.open(path, create=True)
         try:
@@ -427,24 +450,24 @@ class Storage:
     # -- snapshots
 
     def begin_snapshot(self) -> None:
-        """From here on a new log file is written. The caller takes its picture of the tree now, at
-        `last_zxid`.
+        """Roll the log. The caller must capture the tree now, at `last_zxid`.
 
-        Raises: OSError, and nothing has changed.
+        Raises:
+            OSError: Nothing has changed.
         """
         if self._log is not None:
-            if self._torn or self._room:
-                self._cut(self._log)
+            if self._has_torn_write or self._preallocated_end:
+                self._truncate_tail(self._log)
             self._retired.append((self.last_zxid, self._log))
             self._log = None
         self.since_snapshot = 0
         self.refill_reserve()
 
     def write_snapshot(self, snapshot: Snapshot) -> None:
-        """Writes it and deletes what it makes superfluous. Blocks; may run in a thread while transactions are
-        appended.
+        """Write a snapshot and purge obsolete files. This blocks, and may run in a thread while appends continue.
 
-        Raises: OSError; the log alone still holds everything.
+        Raises:
+            OSError: The log still contains every transaction.
         """
         temporary = f"{self._data}/.snapshot"
         try:
@@ -464,7 +487,7 @@ class Storage:
         self._purge()
 
     def _purge(self) -> None:
-        """Keeps the two latest snapshots, and the log from the older of them on."""
+        """Delete all but the two latest snapshots and the log from the older of them on."""
         names = [name for name, _ in self._files.listdir(self._data)]
         found = numbered(names, "snapshot.")
         if len(found) < SNAPSHOTS_KEPT:
@@ -478,48 +501,49 @@ class Storage:
             self._files.unlink(f"{self._data}/{name}")
 
     def close(self) -> None:
-        """Gives up the files as they are. What must be durable is to be synced before."""
+        """Close the files and release the lock, without flushing."""
         self.hand_over().release()
 
     def hand_over(self) -> FileLock:
-        """As `close`, but the directory stays this process's: its files may be changed now, and opened again."""
-        if self._log is not None and self._room:
-            with suppress(OSError):  # the next start reads past zeros
-                self._cut(self._log)
+        """Close the files but keep and return the lock, so that the caller can modify and reopen them."""
+        if self._log is not None and self._preallocated_end:
+            with suppress(OSError):  # Recovery tolerates trailing zeros.
+                self._truncate_tail(self._log)
         for file in (*(file for _, file in self._retired), self._log):
             if file is not None:
                 file.close()
         self._retired, self._log = [], None
-        self.since_snapshot = 0  # a close must not write one any more
+        self.since_snapshot = 0  # Closing must not write a snapshot now.
         if self._reserve is not None:
             self._reserve.close()
         return self._lock
 
 
 def _make_directory(files: Files, directory: str, log_directory: str | None) -> list[str]:
-    """Makes the directory, or looks whether it can be ours. Returns the directories whose entries changed.
+    """Create the directory, and return the directories whose entries changed.
 
-    Raises: ForeignDirectory.
+    Raises:
+        ForeignDirectory: It exists, and contains something other than a store.
     """
     try:
         names = {name for name, _ in files.listdir(directory)}
     except FileNotFoundError:
         files.mkdir(directory)
-        above = directory.rstrip("/").rpartition("/")[0]
-        return [above or ("/" if directory.startswith("/") else ".")]
+        parent = directory.rstrip("/").rpartition("/")[0]
+        return [parent or ("/" if directory.startswith("/") else ".")]
     except NotADirectoryError:
         raise ForeignDirectory(f"{directory} is a file: choose another directory") from None
     if log_directory is not None:  # dataLogDir may be inside dataDir.
         inside = f"{os.path.realpath(log_directory)}{os.sep}".startswith
         names = {name for name in names if not inside(f"{os.path.realpath(f'{directory}/{name}')}{os.sep}")}
-    if DATA_NAME not in names and not names <= _HARMLESS_NAMES:
-        foreign = min(names - _HARMLESS_NAMES)
+    if DATA_NAME not in names and not names <= _EXPECTED_NAMES:
+        foreign = min(names - _EXPECTED_NAMES)
         raise ForeignDirectory(
-            f"{directory} is not empty and holds no store (there is {foreign!r}): choose another directory"
+            f"{directory} is not a ZooKeeper data directory (it contains {foreign!r}); choose another directory"
         )
     return []
 
 
-def _new_epoch(before: int, after: int) -> bool:
-    """The high half of a zxid counts elections; after one, a ZooKeeper ensemble begins the low half anew, with 1."""
+def _starts_new_epoch(before: int, after: int) -> bool:
+    """Return whether `after` starts a later epoch. A zxid is a 32-bit epoch and a counter that restarts at 1."""
     return after >> 32 > before >> 32 and after & 0xFFFFFFFF <= 1

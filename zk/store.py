@@ -1,28 +1,25 @@
-"""The interface through which a broker uses its znodes, wherever they are: in this process or in a ZooKeeper
-ensemble.
+"""The interface through which a broker uses its znodes, whether they are in this process or in a ZooKeeper ensemble.
 
-Everything means what it means in ZooKeeper. Errors are those of `zk.errors`; an operation that raised one has
-changed nothing, apart from ConnectionLoss (nobody knows) and a cancelled call (it may have been done all the
-same).
+Operations have ZooKeeper's semantics, and raise the errors of `zk.errors`. An operation that raised has changed nothing,
+except that the outcome is unknown after ConnectionLoss or cancellation.
 
-**Watches.** A watch is a function of one WatchEvent. It is called soon after the event and not later than a read
-that sees the change, and it must return at once and not raise: set an event, or put something into a channel.
-Those given to a read are called once; those of `add_watch` until they are removed. Arming the same function twice
-for the same path is arming it once. When the session ends, every armed watch is called with EventType.NONE and the
-state that says why, and none is armed any more.
+**Watches.** A watch is a function that takes a WatchEvent. It is called soon after the event, and before any read returns
+that sees the change. It must return at once and not raise: set an event, or send to a channel. A watch that is passed to a
+read fires once, and one from `add_watch` fires until it is removed. Registering the same function twice for a path has no
+further effect. When the session ends, every watch is called with EventType.NONE and the new state, and is removed.
 
-**The session.** A store has one session at a time. `state` says how it stands:
+**The session.** A store has one session at a time. Its `state` is one of:
 
-    SYNC_CONNECTED  the server answers
-    DISCONNECTED    nobody knows whether the session lives. Operations wait for the connection to come back; a write
-                    that was on its way raises ConnectionLoss. Watches stay, and are called for what they missed.
-    EXPIRED         the session is over: its ephemeral znodes are gone, or will be, and others may take over what
-                    they stood for. Every operation raises SessionExpired until `renew` has begun a new session.
-    CLOSED          `close` was called: the end
+    SYNC_CONNECTED  The server responds.
+    DISCONNECTED    The session may or may not be alive. Operations wait for a new connection, and a write in flight raises
+                    ConnectionLoss. Watches remain, and fire for the events that they missed.
+    EXPIRED         The session has ended. Its ephemeral znodes are deleted or soon will be, and others may take over their
+                    roles. Every operation raises SessionExpired until `renew` has created a new session.
+    CLOSED          `close` was called. This state is final.
 
-Who does something on the strength of an ephemeral znode (a controller, a leader) stops when it hears DISCONNECTED,
-or within a third of the session's timeout from then on: DISCONNECTED is told so early that the session lives at
-least that long. A store in this process is always connected, until its disk fails.
+A caller whose role depends on an ephemeral znode, such as a controller or a leader, must give up that role within a third
+of the session timeout after DISCONNECTED. The state is reported early enough for the session to live that long. An
+in-process store is connected until its disk fails.
 """
 
 from __future__ import annotations
@@ -38,84 +35,85 @@ StateListener = Callable[[KeeperState], object]
 
 
 class Store(Protocol):
-    """One session with the znodes, and after its loss the next."""
+    """Access to znodes through one session at a time."""
 
     # -- the session
 
     @property
     def session_id(self) -> int:
-        """What `Stat.ephemeral_owner` of this session's ephemeral znodes says. Another one after `renew`."""
+        """The `Stat.ephemeral_owner` of this session's ephemeral znodes. It changes with `renew`."""
 
     @property
     def state(self) -> KeeperState: ...
 
     @property
     def lives_until(self) -> float:
-        """The session lives at least until then, on Trio's clock: by the timeout that the server has granted, which may be
-        another one than was asked for, and after each connection another one than before.
+        """The time on Trio's clock until which the session is certain to live.
+
+        It follows from the negotiated timeout, which may differ from the requested one and may change with each connection.
         """
 
     @property
     def closed(self) -> bool:
-        """The session is over, by `close` or because it was lost."""
+        """Whether the session has been closed or has expired."""
 
     async def wait_closed(self) -> None:
-        """Returns when the session is over."""
+        """Wait until the session has been closed or has expired."""
 
     def listen(self, listener: StateListener) -> None:
-        """Calls `listener` with every new state, as a watch is called, before the watches hear of it. It stays over
-        `renew`.
-        """
+        """Call `listener` on every state change, before the watches and under the same rules. It survives `renew`."""
 
     async def renew(self) -> None:
-        """Begins a new session after the former one was lost; does nothing if it lives. No ephemeral znode and no
-        watch is taken along.
+        """Create a new session if the last one has expired. Ephemeral znodes and watches do not carry over.
 
-        Raises: SessionExpired when there can be none: after `close`, or because the disk failed.
+        Raises:
+            SessionExpired: The store is closed, or its disk has failed.
         """
 
     async def close(self) -> None:
-        """Ends the session: its ephemeral znodes go. Closing twice does nothing."""
+        """Close the session, which deletes its ephemeral znodes. Further calls do nothing."""
 
     # -- reading
 
     async def get(self, path: str, watch: Watch | None = None) -> tuple[bytes | None, Stat]:
-        """Data (None: there is none) and Stat. watch: told when the data changes or the znode goes. Raises:
-        NoNode (arms nothing).
+        """Return the data, which may be None, and the Stat. The watch fires when the data changes or the znode is deleted.
+
+        Raises:
+            NoNode: The watch is then not registered.
         """
 
     async def exists(self, path: str, watch: Watch | None = None) -> Stat | None:
-        """Stat, or None. watch: told when the znode comes, goes or its data changes; armed also if there is
-        none.
-        """
+        """Return the Stat, or None. In both cases the watch fires when the znode is created, deleted or its data changes."""
 
     async def missing(self, paths: Iterable[str]) -> list[str]:
-        """Which of them do not exist. A server is asked for all at once."""
+        """Return those of the paths that do not exist. The requests are pipelined."""
 
     async def children(self, path: str, watch: Watch | None = None) -> tuple[list[str], Stat]:
-        """Names of the children in no order, and the Stat. watch: told when a child comes or goes, or the
-        znode itself goes.
+        """Return the children's names in arbitrary order, and the Stat.
 
-        Raises: NoNode (arms nothing).
+        The watch fires when a child is created or deleted, or when the znode itself is deleted.
+
+        Raises:
+            NoNode: The watch is then not registered.
         """
 
     async def get_acl(self, path: str) -> tuple[tuple[Acl, ...], Stat]:
-        """Raises: NoNode."""
+        """Return the ACL and the Stat. Raise NoNode."""
 
     async def sync(self, path: str = "/") -> None:
-        """Reads that follow see everything that was written before this call, through whatever server."""
+        """Wait until later reads see every write that completed before this call, on any server."""
 
-    # -- watches that stay
+    # -- persistent watches
 
     async def add_watch(self, path: str, watch: Watch, *, recursive: bool = False) -> None:
-        """Has `watch` called for every event at `path`, which need not exist, until it is removed.
+        """Call `watch` for every event at `path`, which need not exist, until it is removed (addWatch, ZooKeeper 3.6).
 
-        recursive: also for every event below it; then never with NODE_CHILDREN_CHANGED, as the children's own events
-        are told. (ZooKeeper 3.6, addWatch)
+        Args:
+            recursive: Include the events of all descendants, which replace NODE_CHILDREN_CHANGED.
         """
 
     async def remove_watch(self, path: str, watch: Watch) -> None:
-        """Takes `watch` away from `path`, in whatever way it was armed there; nothing if it was not."""
+        """Remove `watch` from `path`, however it was registered. Do nothing if it was not."""
 
     # -- writing
 
@@ -128,28 +126,28 @@ class Store(Protocol):
         sequential: bool = False,
         acl: Sequence[Acl] = OPEN_ACL_UNSAFE,
     ) -> str:
-        """Makes a znode; returns its path, which for a sequential one ends in ten digits.
+        """Create a znode and return its path, which ends in ten digits if it is sequential.
 
-        Raises: NodeExists, NoNode (the parent), NoChildrenForEphemerals, InvalidACL.
+        Raises:
+            NodeExists, NoChildrenForEphemerals, InvalidACL: As in ZooKeeper.
+            NoNode: The parent does not exist.
         """
 
     async def set(self, path: str, data: bytes | None, version: int = -1) -> Stat:
-        """Replaces the data. Raises: NoNode, BadVersion."""
+        """Replace the data. Raise NoNode or BadVersion."""
 
     async def delete(self, path: str, version: int = -1) -> None:
-        """Raises: NoNode, BadVersion, NotEmpty."""
+        """Delete a znode. Raise NoNode, BadVersion or NotEmpty."""
 
     async def multi(self, operations: Iterable[Create | Delete | SetData | Check]) -> list[str | Stat | None]:
-        """Does all of them in one transaction. Returns for each: Create a path, SetData a Stat, Delete and
-        Check None.
+        """Apply the operations atomically. Return a path for each Create, a Stat for each SetData, and otherwise None.
 
-        Raises: MultiError, which says which one failed and how; then none was done.
+        Raises:
+            MultiError: One operation failed, so none was applied.
         """
 
     async def set_acl(self, path: str, acl: Sequence[Acl], version: int = -1) -> Stat:
-        """version: of the ACL (Stat.aversion). Raises: NoNode, BadVersion, InvalidACL."""
+        """Replace the ACL. `version` is compared with `Stat.aversion`. Raise NoNode, BadVersion or InvalidACL."""
 
     async def ensure_paths(self, paths: Iterable[str]) -> None:
-        """Makes persistent znodes without data, with parents as needed; those that are there stay as they
-        are.
-        """
+        """Create the missing paths and their parents as persistent znodes without data."""

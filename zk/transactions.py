@@ -1,8 +1,7 @@
-"""Transactions: what has been decided, with every number filled in, so that applying one leaves nothing open.
+"""Transactions: validated operations with all versions and names resolved, so that applying them is deterministic.
 
-They are ZooKeeper's (module org.apache.zookeeper.txn of zookeeper.jute), and encoded as it does in its log,
-so that its tools and its server can read ours, and we theirs. ZooKeeper may append a digest of its whole tree
-to a transaction: it is skipped.
+The types and their encoding are ZooKeeper's (org.apache.zookeeper.txn in zookeeper.jute), so each implementation can read
+the other's logs. The digest of the tree that ZooKeeper may append to a transaction is ignored.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from zk.jute import INT, LONG, JuteError, Reader, pack_acl, pack_buffer, pack_st
 
 
 class OpCode:
-    """ZooDefs.OpCode, as far as transactions have one."""
+    """The values of ZooDefs.OpCode that occur in transactions."""
 
     CREATE = 1
     DELETE = 2
@@ -34,9 +33,7 @@ class OpCode:
 
 
 class CreateTxn(NamedTuple):
-    """parent_cversion: how many children the parent has ever had, this one included; -1: one more than
-    before.
-    """
+    """A new znode. `parent_cversion` counts all children that the parent has had, including this one; -1 adds one."""
 
     path: str
     data: bytes | None
@@ -65,7 +62,7 @@ class DeleteTxn(NamedTuple):
 
 
 class SetDataTxn(NamedTuple):
-    """version: the new one."""
+    """New data, with the new version."""
 
     path: str
     data: bytes | None
@@ -73,7 +70,7 @@ class SetDataTxn(NamedTuple):
 
 
 class SetAclTxn(NamedTuple):
-    """aversion: the new one."""
+    """A new ACL, with the new ACL version."""
 
     path: str
     acl: tuple[Acl, ...]
@@ -90,13 +87,13 @@ class CreateSessionTxn(NamedTuple):
 
 
 class CloseSessionTxn(NamedTuple):
-    """paths: the ephemerals to delete; None in logs of old servers: all that the session has."""
+    """The end of a session, with the ephemerals to delete. None means all of them, as in the logs of old servers."""
 
     paths: tuple[str, ...] | None
 
 
 class ErrorTxn(NamedTuple):
-    """A request that failed. ZooKeeper logs these, for they use up a zxid; we do neither."""
+    """A failed request. It uses up a zxid in ZooKeeper and in an ensemble, but a standalone store does not log it."""
 
     code: int
 
@@ -109,13 +106,11 @@ AnyCreateTxn = CreateTxn | CreateContainerTxn | CreateTtlTxn
 StepTxn = AnyCreateTxn | DeleteTxn | SetDataTxn | CheckTxn | ErrorTxn
 Body = StepTxn | SetAclTxn | CreateSessionTxn | CloseSessionTxn | MultiTxn
 Pieces = Sequence[bytes]
-"""Of a transaction's bytes. They are joined once, since each copy of a megabyte takes a millisecond."""
+"""The parts of an encoded transaction. They are joined only once, because copying a megabyte takes a millisecond."""
 
 
 class Txn(NamedTuple):
-    """session_id, cxid: who asked, and that client's number of the request. zxid: this transaction's number.
-    time: ms since 1970.
-    """
+    """A transaction. `cxid` is the xid of the client's request, and `time` is in milliseconds since the epoch."""
 
     session_id: int
     cxid: int
@@ -141,7 +136,7 @@ _STEP_TYPES = frozenset(
 
 
 def changes_of(txn: Txn) -> int:
-    """How much a replay has to do for it."""
+    """Return the number of znode changes in a transaction, as a measure of the cost of replaying it."""
     return len(txn.body.steps) if isinstance(txn.body, MultiTxn) else 1
 
 
@@ -151,9 +146,9 @@ def encode(txn: Txn) -> bytes:
 
 
 def decode(raw: bytes) -> Txn:
-    """Raises: JuteError."""
+    """Decode a transaction. Raise JuteError if it is malformed or of an unsupported type."""
     if len(raw) < _HEADER.size:
-        raise JuteError(f"{len(raw)} bytes are no transaction")
+        raise JuteError(f"{len(raw)} bytes are too few for a transaction")
     session_id, cxid, zxid, time, code = _HEADER.unpack_from(raw)
     return Txn(session_id, cxid, zxid, time, _decode_body(code, Reader(raw, _HEADER.size)))
 
@@ -166,7 +161,7 @@ def _encode_body(body: Body) -> tuple[int, Pieces]:
 def _decode_body(code: int, reader: Reader) -> Body:
     parse = _DECODERS.get(code)
     if parse is None:
-        raise JuteError(f"transactions of type {code} (16: reconfiguration of an ensemble) are not served")
+        raise JuteError(f"transactions of type {code} are not supported (16 is reconfig)")
     return parse(reader)
 
 
@@ -225,8 +220,8 @@ def _parse_close(reader: Reader) -> CloseSessionTxn:
 def _pack_multi(body: MultiTxn) -> Pieces:
     pieces = [INT.pack(len(body.steps))]
     for step in body.steps:
-        code, of_step = _encode_body(step)
-        pieces += (INT.pack(code), INT.pack(sum(map(len, of_step))), *of_step)
+        code, step_pieces = _encode_body(step)
+        pieces += (INT.pack(code), INT.pack(sum(map(len, step_pieces))), *step_pieces)
     return pieces
 
 
@@ -237,7 +232,7 @@ def _parse_multi(reader: Reader) -> MultiTxn:
 def _parse_step(reader: Reader) -> StepTxn:
     code, raw = reader.i32(), reader.buffer()
     if code not in _STEP_TYPES or raw is None:
-        raise JuteError(f"a multi holds a transaction of type {code}, which it cannot")
+        raise JuteError(f"a multi cannot contain a transaction of type {code}")
     step: Any = _decode_body(code, Reader(raw))
     return step  # type: ignore[no-any-return]
 

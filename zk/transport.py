@@ -1,9 +1,9 @@
-"""What a connection knows of the network: receive and send without waiting, close, and be called when there is news.
+"""The non-blocking transports of server connections: receive, send, close, and a callback for readiness.
 
-Two kinds. `Polled` is a socket that a poller watches with all others: a request then costs no task switch. `Streamed` is any
-Trio stream (TLS, or one in memory), with a task that reads and one that writes.
+`Polled` is a socket that one poller watches together with all others, so a request needs no task switch. `Streamed` wraps
+any Trio stream, such as TLS or an in-memory stream, with one task that reads and one that writes.
 
-`Socket`, `Port` and `Poller` are the parts of pykbroker/server/net that are used here.
+`Socket`, `Port` and `Poller` are the parts of the broker's network interfaces (pykbroker/machine) that this package uses.
 """
 
 from __future__ import annotations
@@ -15,24 +15,26 @@ from typing import Protocol
 import trio
 
 RECEIVE_BYTES = 64 * 1024
-LAST_ANSWER_S = 2.0  # for a client to take what was sent before the end
+CLOSE_LINGER_S = 2.0  # The time that a client has to read the remaining data after `close`.
 
 OnReady = Callable[[bool], bool]
-"""There may be something to read, or room to write. Given True: the client has ended its stream. Returns True: there is more
-to do, but it is others' turn."""
+"""Called when a transport may be readable or writable; the argument is True once the peer has ended its stream.
+
+It returns True if work remains for a later turn.
+"""
 
 
 class Socket(Protocol):
-    """A connected socket that never waits. Raises: OSError when the client is gone."""
+    """A connected non-blocking socket. Its methods raise OSError when the peer is gone."""
 
     peer_host: str
     peer_port: int
 
     def receive(self, limit: int) -> bytes | None:
-        """b"" at the end of the stream, None if nothing is there yet."""
+        """Return up to `limit` bytes, b"" at the end of the stream, or None if no data is available."""
 
     def send(self, buffers: Sequence[bytes | memoryview], size: int) -> int:
-        """How many of the `size` bytes were taken; 0 if there is no room now."""
+        """Return how many of the `size` bytes were sent, which is 0 if the buffer is full."""
 
     def fileno(self) -> int: ...
 
@@ -43,13 +45,13 @@ class Port(Protocol):
     """A listening socket."""
 
     def accept_nowait(self) -> Socket | None:
-        """None if nobody waits. Raises: OSError, when there are no more file descriptors."""
+        """Return the next connection, or None if there is none. Raise OSError if file descriptors have run out."""
 
     def fileno(self) -> int: ...
 
 
 class Poller(Protocol):
-    """Watches sockets, edge-triggered."""
+    """An edge-triggered poller for sockets."""
 
     def add(self, fd: int, on_ready: OnReady) -> None: ...
 
@@ -59,23 +61,23 @@ class Poller(Protocol):
 
 
 class Transport(Protocol):
-    """`receive` and `send` as in Socket."""
+    """A connection's transport. `receive` and `send` behave as in `Socket`."""
 
-    address: str  # HOST:PORT of the client
+    address: str  # The client's HOST:PORT.
 
     def receive(self, limit: int) -> bytes | None: ...
 
     def send(self, buffers: Sequence[bytes | memoryview], size: int) -> int: ...
 
     def again(self) -> None:
-        """Has `on_ready` called a little later."""
+        """Schedule another call of `on_ready`."""
 
     def close(self) -> None:
-        """What was sent is delivered still, if the client takes it."""
+        """Close the transport. Data that was sent is still delivered if the client reads it."""
 
 
 class Polled:
-    """A socket among many that one task watches."""
+    """A transport over a socket that a poller watches."""
 
     __slots__ = ("_poller", "_socket", "address", "receive", "send")
 
@@ -96,72 +98,72 @@ class Polled:
 
 
 class Streamed:
-    """A Trio stream. `run` has to run."""
+    """A transport over a Trio stream. It works only while `run` is running."""
 
     def __init__(self, stream: trio.abc.Stream, address: str) -> None:
         self.address = address
         self._stream = stream
-        self._came: bytes | None = None
-        self._taken = trio.Event()
-        self._going = b""
-        self._given = trio.Event()  # set when there is something to write, or an end to make
+        self._received: bytes | None = None
+        self._consumed = trio.Event()
+        self._outgoing = b""
+        self._write_requested = trio.Event()  # Set when there is data to write, or on `close`.
         self._closed = False
         self._on_ready: OnReady = lambda ended: False
-        self._nursery: trio.Nursery | None = None  # of `run`
+        self._nursery: trio.Nursery | None = None  # The nursery of `run`.
 
     async def run(self, on_ready: OnReady) -> None:
-        """Until it is closed; the stream is then to be closed by the caller."""
+        """Move data until the transport is closed. The caller must then close the stream."""
         self._on_ready = on_ready
         async with trio.open_nursery() as self._nursery:
             self._nursery.start_soon(self._write, self._nursery.cancel_scope)
             await self._read()
 
     async def _read(self) -> None:
-        while self._came != b"":
-            self._taken = trio.Event()
+        while self._received != b"":
+            self._consumed = trio.Event()
             try:
-                self._came = bytes(await self._stream.receive_some(RECEIVE_BYTES))
+                self._received = bytes(await self._stream.receive_some(RECEIVE_BYTES))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
-                self._came = b""
-            await self._call()
-            await self._taken.wait()
+                self._received = b""
+            await self._notify()
+            await self._consumed.wait()
 
-    async def _call(self) -> None:
-        while not self._closed and self._on_ready(self._came == b""):
+    async def _notify(self) -> None:
+        while not self._closed and self._on_ready(self._received == b""):
             await trio.lowlevel.checkpoint()
 
     async def _write(self, scope: trio.CancelScope) -> None:
-        while self._going or not self._closed:
-            await self._given.wait()
-            self._given = trio.Event()
-            if self._going:
+        while self._outgoing or not self._closed:
+            await self._write_requested.wait()
+            self._write_requested = trio.Event()
+            if self._outgoing:
                 with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                    await self._stream.send_all(self._going)
-                self._going = b""
-                await self._call()
+                    await self._stream.send_all(self._outgoing)
+                self._outgoing = b""
+                await self._notify()
         scope.cancel()
 
     def receive(self, limit: int) -> bytes | None:
-        came = self._came
-        if came:
-            self._came = None
-        if came is not None:
-            self._taken.set()
-        return came
+        received = self._received
+        if received:
+            self._received = None
+        if received is not None:
+            self._consumed.set()
+        return received
 
     def send(self, buffers: Sequence[bytes | memoryview], size: int) -> int:
-        if self._going:
+        if self._outgoing:
             return 0
-        self._going = b"".join(buffers)
-        self._given.set()
+        self._outgoing = b"".join(buffers)
+        self._write_requested.set()
         return size
 
     def again(self) -> None:
         if self._nursery is not None:
-            self._nursery.start_soon(self._call)
+            self._nursery.start_soon(self._notify)
 
     def close(self) -> None:
         self._closed = True
-        self._given.set()
+        self._write_requested.set()
         if self._nursery is not None:
-            self._nursery.cancel_scope.deadline = trio.current_time() + LAST_ANSWER_S
+            self._nursery.cancel_scope.deadline = trio.current_time() + CLOSE_LINGER_S

@@ -1,21 +1,20 @@
-"""The znode tree, and what a transaction changes in it.
+"""The tree of znodes, and how transactions change it (DataTree).
 
-    txn = decide(tree, operation, session_id, now_ms)    looks only (zk/decisions.py)
+    txn = decide(tree, operation, session_id, now_ms)    only reads the tree (zk/decisions.py)
     ... append the transaction to the log ...
     applied = tree.apply(txn)                            the only way in which the tree changes
 
-`apply` is ZooKeeper's DataTree.processTxn: it never fails and may be given a transaction twice, since a snapshot of a real
-ZooKeeper may hold the effects of transactions that are later than its name says. It needs the transactions in the order of
-their zxids.
+`apply` is DataTree.processTxn. It needs transactions in zxid order, never fails, and tolerates a transaction whose effects
+are already present, because ZooKeeper's snapshots are fuzzy.
 
-A znode is an immutable tuple; a change puts a new one into the dict. So a shallow copy of the dict is a consistent picture
-of the whole tree (a snapshot is written from one, in another thread, while the tree moves on), and since a parent is always
-put in before its children, the dict's order is an order in which the tree can be built again.
+A znode is an immutable tuple, which a change replaces in the dict. A shallow copy of the dict is therefore a consistent
+snapshot, which another thread can write while the tree changes. Parents are always inserted before their children, so the
+tree can be rebuilt in the dict's order.
 
-`Node.cversion` counts creates of children only, as ZooKeeper keeps it: sequential names come from it, and so never come back
-after a delete. What clients see as Stat.cversion (creates and deletes) follows from it and the number of children.
+As in ZooKeeper, `Node.cversion` counts only the creation of children. Sequential names come from it, and so are never
+reused. The `Stat.cversion` that clients see also counts deletions, and is computed from it and the number of children.
 
-Watches are not here: `apply` tells what happened, as events, and `zk.watches` knows who wants to hear of it.
+`apply` returns the events that occurred, and `zk.watches` finds their watchers.
 """
 
 from __future__ import annotations
@@ -52,13 +51,12 @@ from zk.transactions import (
     Txn,
 )
 
-SYSTEM_PATHS = frozenset(("/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"))  # cannot be deleted
+# They cannot be deleted.
+SYSTEM_PATHS = frozenset(("/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"))
 
 
 class Node(NamedTuple):
-    """One znode. The fields are Stat's, apart from cversion: how many children were ever created (int32, may
-    wrap).
-    """
+    """A znode. Its fields are those of Stat, except that `cversion` counts only created children, as a wrapping int32."""
 
     data: bytes | None
     acl: tuple[Acl, ...]
@@ -74,16 +72,14 @@ class Node(NamedTuple):
 
 
 class Result(NamedTuple):
-    """What one operation brought: the path (of a sequential znode with its digits); the Stat of what was
-    created or written.
-    """
+    """The result of one operation: the path, including any sequence number, and the Stat after a create or an update."""
 
     path: str | None
     stat: Stat | None
 
 
 class Applied(NamedTuple):
-    """results: one for each operation (a multi has several). events: what happened, in order, watched or not."""
+    """The outcome of a transaction: one result per operation, and all events in order, whether or not they are watched."""
 
     results: tuple[Result, ...]
     events: tuple[WatchEvent, ...]
@@ -98,14 +94,14 @@ def _new_node(data: bytes | None, acl: tuple[Acl, ...], owner: int, zxid: int, t
 
 
 def owner_of(txn: AnyCreateTxn, session_id: int) -> int:
-    """Stat.ephemeral_owner of the new znode."""
+    """Return the `ephemeral_owner` of the znode that a transaction creates."""
     if isinstance(txn, CreateTxn):
         return session_id if txn.ephemeral else 0
     return CONTAINER_OWNER if isinstance(txn, CreateContainerTxn) else ttl_owner(txn.ttl_ms)
 
 
 class Tree:
-    """All znodes, and the number of the last transaction applied."""
+    """All znodes, and the zxid of the last applied transaction."""
 
     def __init__(self) -> None:
         system = _new_node(b"", OPEN_ACL_UNSAFE, 0, 0, 0)
@@ -116,28 +112,29 @@ class Tree:
             "/zookeeper/quota": system,
             "/zookeeper/config": system._replace(acl=READ_ACL_UNSAFE, aversion=-1),
         }
-        self.child_names: dict[str, dict[str, None]] = {}  # of znodes that have or had children
+        self.child_names: dict[str, dict[str, None]] = {}  # Only znodes that have had children.
         self.ephemerals: dict[int, dict[str, None]] = {}  # session -> paths
-        self.transient: dict[str, None] = {}  # containers and znodes with a TTL
+        self.containers: dict[str, None] = {}  # Containers and TTL znodes.
         self._index(self.nodes)
 
     def load(self, zxid: int, nodes: dict[str, Node]) -> None:
-        """Becomes the tree of a snapshot. nodes: parents before children.
+        """Replace the content with that of a snapshot, whose `nodes` have parents before children.
 
-        Raises: KeyError (path) for a znode without parent.
+        Raises:
+            KeyError: The znode with this path has no parent.
         """
         self.zxid = zxid
         self.nodes = nodes
         self.child_names = {}
         self.ephemerals = {}
-        self.transient = {}
+        self.containers = {}
         self._index(nodes)
 
     def _index(self, nodes: Mapping[str, Node]) -> None:
         child_names = self.child_names
         for path, node in nodes.items():
-            if node[9]:  # ephemeral_owner; by number, as this loop is part of every start
-                self._own(path, node.ephemeral_owner)
+            if node[9]:  # ephemeral_owner; indexing is faster, and this loop runs at every startup.
+                self._index_owner(path, node.ephemeral_owner)
             parent, _, name = path.rpartition("/")
             try:
                 child_names[parent or "/"][name] = None
@@ -145,26 +142,26 @@ class Tree:
                 if (parent or "/") not in nodes:
                     raise KeyError(path) from None
                 child_names[parent or "/"] = {name: None}
-        child_names["/"].pop("", None)  # the root stands below itself
+        child_names["/"].pop("", None)  # The loop made the root its own child.
 
-    def _own(self, path: str, owner: int) -> None:
-        """Notes a znode that somebody or something will end."""
+    def _index_owner(self, path: str, owner: int) -> None:
+        """Index an ephemeral, container or TTL znode for its later deletion."""
         if is_session(owner):
             self.ephemerals.setdefault(owner, {})[path] = None
         else:
-            self.transient[path] = None
+            self.containers[path] = None
 
-    # -- looking
+    # -- reading
 
     def node(self, path: str) -> Node:
-        """Raises: NoNode."""
+        """Return a znode, or raise NoNode."""
         node = self.nodes.get(path)
         if node is None:
             raise NoNode(path)
         return node
 
     def stat(self, path: str, node: Node) -> Stat:
-        """What a client is told; of containers and TTLs it is not told. (DataNode.copyStat)"""
+        """Return the Stat that clients see, which hides container and TTL owners (DataNode.copyStat)."""
         owner = node.ephemeral_owner
         children = self.child_names.get(path)
         count = len(children) if children else 0
@@ -183,23 +180,19 @@ class Tree:
         )
 
     def children(self, path: str) -> list[str]:
-        """Names of the children, without the path of the parent, in no order that means anything. Raises:
-        NoNode.
-        """
+        """Return the names of a znode's children in arbitrary order. Raise NoNode."""
         if path not in self.nodes:
             raise NoNode(path)
         return list(self.child_names.get(path, ()))
 
     def data_size(self) -> int:
-        """Bytes of all paths and data."""
+        """Return the total length of all paths and data."""
         return sum(len(path) + len(node.data or b"") for path, node in self.nodes.items())
 
-    def overdue(self, now_ms: int) -> list[str]:
-        """Containers that have lost their last child, and znodes whose TTL is over: to be deleted by a
-        DeleteContainer each. (ContainerManager)
-        """
+    def expired_containers(self, now_ms: int) -> list[str]:
+        """Return the containers that have lost their last child, and the TTL znodes that have expired (ContainerManager)."""
         found = []
-        for path in self.transient:
+        for path in self.containers:
             node = self.nodes[path]
             ttl_ms = ttl_of(node.ephemeral_owner)
             is_due = now_ms - node.mtime > ttl_ms if ttl_ms else node.cversion > 0
@@ -210,9 +203,7 @@ class Tree:
     # -- applying
 
     def apply(self, txn: Txn) -> Applied:
-        """Does what the transaction says. A part of it that is done already, or that has lost its object,
-        does nothing.
-        """
+        """Apply a transaction. A change that is already present, or whose znode is missing, is skipped."""
         events: list[WatchEvent] = []
         body = txn.body
         if isinstance(body, MultiTxn):
@@ -247,7 +238,7 @@ class Tree:
         if parent is None:
             return Result(path, None)
         cversion = body.parent_cversion if body.parent_cversion != -1 else int32(parent.cversion + 1)
-        # ">" as ZooKeeper has it: in a replay over a newer snapshot the counter must not go back
+        # As in ZooKeeper, the counter must not decrease when the log is replayed over a fuzzy snapshot.
         if cversion > parent.cversion or cversion == -0x80000000:
             self.nodes[parent_path] = Node(
                 *parent[:7], cversion, parent.aversion, parent.ephemeral_owner, zxid
@@ -258,7 +249,7 @@ class Tree:
         node = self.nodes[path] = _new_node(body.data, body.acl, owner, zxid, txn.time)
         self.child_names.setdefault(parent_path, {})[path[path.rindex("/") + 1 :]] = None
         if owner:
-            self._own(path, owner)
+            self._index_owner(path, owner)
         events.append(WatchEvent(EventType.NODE_CREATED, path, zxid))
         events.append(WatchEvent(EventType.NODE_CHILDREN_CHANGED, parent_path, zxid))
         return Result(path, self.stat(path, node))
@@ -313,6 +304,6 @@ class Tree:
             owned.pop(path, None)
             if not owned:
                 del self.ephemerals[node.ephemeral_owner]
-        self.transient.pop(path, None)
+        self.containers.pop(path, None)
         events.append(WatchEvent(EventType.NODE_DELETED, path, zxid))
         events.append(WatchEvent(EventType.NODE_CHILDREN_CHANGED, parent_path, zxid))

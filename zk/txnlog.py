@@ -1,13 +1,12 @@
-"""One file of the transaction log as bytes, in the format of ZooKeeper's FileTxnLog.
+"""The format of a transaction log file (FileTxnLog).
 
-    header              magic "ZKLG", version 2, database id
-    records             Adler-32 of the transaction (8), its length (4), the transaction, "B"
+    header    magic "ZKLG", version 2, database ID
+    records   the Adler-32 of the transaction (8 bytes), its length (4), the transaction, "B"
 
-ZooKeeper fills its files up with zeros in advance; we read that and do not do it.
+Files are preallocated, so zeros may follow the last record.
 
-A crash leaves a record at the end that is incomplete or does not fit its checksum, or zeros: reading ends
-there. A bad record that a good one follows is not what a crash of the process leaves, so it is an error: to
-go on would be to forget what was acknowledged.
+A crash can leave an incomplete record, a bad checksum or zeros at the end, and reading stops there. A process crash cannot
+leave a bad record that is followed by a good one. That is an error, because continuing would lose acknowledged writes.
 """
 
 from __future__ import annotations
@@ -20,33 +19,33 @@ from zk.jute import LONG
 
 HEADER = struct.pack(">4siq", b"ZKLG", 2, 0)
 _RECORD_HEADER = struct.Struct(">qi")
-_ZXID_OFFSET = 12  # of a transaction's number in it: behind session id and cxid
+_ZXID_OFFSET = 12  # The zxid follows the session ID and the cxid.
 _END_OF_RECORD = b"B"
 
 
 def record_of(raw: bytes) -> bytes:
-    """A transaction with what stands around it in the log."""
+    """Frame an encoded transaction as a log record."""
     return b"".join((_RECORD_HEADER.pack(adler32(raw), len(raw)), raw, _END_OF_RECORD))
 
 
 def scan(path: str, raw: bytes) -> tuple[list[tuple[int, int, int]], int]:
-    """Where the transactions of a file are, as (zxid, start, end), and where its good part ends (0: not even
-    a header).
+    """Return (zxid, start, end) of each transaction in a file, and the end of its valid part, which is 0 without a header.
 
-    path: for the error. Raises: CorruptStore.
+    Raises:
+        CorruptStore: The file is not a log, or is corrupt before its end. The message names `path`.
     """
     if len(raw) < len(HEADER) or (raw[:4] == bytes(4) and not any(raw)):
-        return [], 0  # the crash came before the header: no transaction can have been in it
+        return [], 0  # A crash preceded the header, so the file never had a transaction.
     if raw[:8] != HEADER[:8]:
-        raise CorruptStore(f"{path} is no transaction log: choose another directory")
+        raise CorruptStore(f"{path} is not a transaction log; choose another directory")
     found: list[tuple[int, int, int]] = []
     pos = len(HEADER)
     while (end := _record_end(raw, pos)) is not None:
-        if not _is_good(raw, pos, end):
+        if not _is_valid(raw, pos, end):
             following = _record_end(raw, end)
-            if following is not None and _is_good(raw, end, following):
+            if following is not None and _is_valid(raw, end, following):
                 raise CorruptStore(
-                    f"{path} is damaged at byte {pos}, and good transactions follow: restore it from a backup"
+                    f"{path} is corrupt at byte {pos}, and valid transactions follow; restore it from a backup"
                 )
             break
         start = pos + _RECORD_HEADER.size
@@ -56,7 +55,7 @@ def scan(path: str, raw: bytes) -> tuple[list[tuple[int, int, int]], int]:
 
 
 def _record_end(raw: bytes, pos: int) -> int | None:
-    """Where the record at `pos` says that it ends; None if that is not in the file, or if there is padding."""
+    """Return where the record at `pos` ends according to its length, or None for padding or a truncated record."""
     start = pos + _RECORD_HEADER.size
     if start > len(raw):
         return None
@@ -65,7 +64,7 @@ def _record_end(raw: bytes, pos: int) -> int | None:
     return end if length > _ZXID_OFFSET + LONG.size and end <= len(raw) else None
 
 
-def _is_good(raw: bytes, pos: int, end: int) -> bool:
+def _is_valid(raw: bytes, pos: int, end: int) -> bool:
     checksum: int = _RECORD_HEADER.unpack_from(raw, pos)[0]
     return raw[end - 1 : end] == _END_OF_RECORD and checksum == adler32(
         raw[pos + _RECORD_HEADER.size : end - 1]

@@ -1,19 +1,17 @@
-"""Who wants to hear of which znode.
+"""The registered watches, and which of them an event triggers (WatchManager).
 
-As in ZooKeeper (WatchManager, two of them in its DataTree) there are two tables: one for data, armed by
-reading a znode's data or asking whether it exists, and one for children. A watcher is anything hashable;
-arming it twice for the same path and table is arming it once, and what it is told of one event it is told
-once, also if it stands in both tables.
+As in ZooKeeper there are two tables: data watches, set by getData and exists, and child watches. A watcher is any hashable
+value. Registering it twice for a path and table has no further effect, and it gets each event once even if it is in both
+tables.
 
-    event                  tells
-    NODE_CREATED           data watches of the path (armed by `exists` while it was missing)
-    NODE_DATA_CHANGED      data watches of the path
-    NODE_DELETED           data and child watches of the path
-    NODE_CHILDREN_CHANGED  child watches of the path
+    event                  triggers
+    NODE_CREATED           the path's data watches, which `exists` set while it was missing
+    NODE_DATA_CHANGED      the path's data watches
+    NODE_DELETED           the path's data and child watches
+    NODE_CHILDREN_CHANGED  the path's child watches
 
-A watch goes with the first event that it is told. One added with `Mode.PERSISTENT` stays in both tables until
-it is removed; one added with `Mode.RECURSIVE` also hears of everything below its path, and never of
-NODE_CHILDREN_CHANGED, since it hears of the children themselves. (ZooKeeper 3.6, AddWatchMode)
+A standard watch is removed by its first event. A `Mode.PERSISTENT` watch stays in both tables until it is removed. A
+`Mode.RECURSIVE` watch stays too, and gets the events of all descendants instead of NODE_CHILDREN_CHANGED (AddWatchMode).
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ W = TypeVar("W", bound=Hashable)
 
 
 class Mode(enum.IntFlag):
-    """How a watcher stands in a table; it may do so in several ways at once."""
+    """The ways in which a watcher is registered for a path. Several can apply at once."""
 
     ONCE = 1
     PERSISTENT = 2
@@ -41,15 +39,15 @@ _Table = dict[str, dict[W, int]]  # path -> watcher -> modes
 
 
 class Watches(Generic[W]):
-    """Both tables, and for each watcher the paths at which it stands."""
+    """The two watch tables, with an index from each watcher to its paths."""
 
     def __init__(self) -> None:
         self._data: _Table[W] = {}
         self._child: _Table[W] = {}
         self._paths: dict[W, set[str]] = {}
-        self._recursive = 0  # watches that hear of what is below them
+        self._recursive = 0  # The number of recursive watches.
 
-    # -- arming
+    # -- adding
 
     def watch_data(self, path: str, watcher: W) -> None:
         self._add(self._data, path, watcher, _ONCE)
@@ -57,8 +55,8 @@ class Watches(Generic[W]):
     def watch_children(self, path: str, watcher: W) -> None:
         self._add(self._child, path, watcher, _ONCE)
 
-    def watch_always(self, path: str, watcher: W, mode: Mode) -> None:
-        """mode: PERSISTENT or RECURSIVE."""
+    def watch_persistent(self, path: str, watcher: W, mode: Mode) -> None:
+        """Add a PERSISTENT or RECURSIVE watch."""
         if mode is Mode.PERSISTENT:
             self._add(self._child, path, watcher, int(mode))
         elif not self._data.get(path, {}).get(watcher, 0) & _RECURSIVE:
@@ -70,70 +68,70 @@ class Watches(Generic[W]):
         watchers[watcher] = watchers.get(watcher, 0) | mode
         self._paths.setdefault(watcher, set()).add(path)
 
-    # -- telling
+    # -- triggering
 
     def trigger(self, events: Iterable[WatchEvent]) -> list[tuple[W, WatchEvent]]:
-        """Whom to tell what, in order; disarms those that hear once."""
-        told: list[tuple[W, WatchEvent]] = []
+        """Return the (watcher, event) pairs to deliver, in order, and remove the one-time watches among them."""
+        deliveries: list[tuple[W, WatchEvent]] = []
         if not self._paths:
-            return told
+            return deliveries
         for event in events:
             path = event.path
-            assert path is not None, "only a session's own end has no path"
+            assert path is not None, "only session events have no path"
             watchers: dict[W, None] = {}
             if event.type is not EventType.NODE_CHILDREN_CHANGED:
                 self._collect(self._data, path, watchers)
                 if self._recursive:
-                    self._collect_above(path, watchers)
+                    self._collect_recursive(path, watchers)
             if event.type in (EventType.NODE_CHILDREN_CHANGED, EventType.NODE_DELETED):
                 self._collect(self._child, path, watchers)
-            told += [(watcher, event) for watcher in watchers]
-        return told
+            deliveries += [(watcher, event) for watcher in watchers]
+        return deliveries
 
     def _collect(self, table: _Table[W], path: str, watchers: dict[W, None]) -> None:
-        """The watchers of a path, which hear once or stay."""
+        """Add a path's watchers to `watchers`, and remove its one-time watches from the table."""
         found = table.get(path)
         if found is None:
             return
         watchers |= dict.fromkeys(found)
-        staying = {watcher: modes & ~_ONCE for watcher, modes in found.items() if modes != _ONCE}
-        if staying:
-            table[path] = staying
+        persistent = {watcher: modes & ~_ONCE for watcher, modes in found.items() if modes != _ONCE}
+        if persistent:
+            table[path] = persistent
         else:
             del table[path]
         for watcher in found:
-            if watcher not in staying:
-                self._forget(path, watcher)
+            if watcher not in persistent:
+                self._unindex(path, watcher)
 
-    def _collect_above(self, path: str, watchers: dict[W, None]) -> None:
+    def _collect_recursive(self, path: str, watchers: dict[W, None]) -> None:
         while path != "/":
             path = parent_of(path)
             for watcher, modes in self._data.get(path, {}).items():
                 if modes & _RECURSIVE:
                     watchers[watcher] = None
 
-    # -- disarming
+    # -- removing
 
     def remove(
         self, path: str, watcher: W, modes: Mode = ALL_MODES, *, data: bool = True, children: bool = True
     ) -> bool:
-        """Takes a watcher away from a path, as far as it stands there in these modes. False: it did not."""
+        """Remove a watcher's watches of these modes from a path. Return False if it had none."""
         removed = False
         for wanted, table in ((data, self._data), (children, self._child)):
             if wanted and table.get(path, {}).get(watcher, 0) & modes:
-                self._take(table, path, watcher, int(modes))
+                self._remove_modes(table, path, watcher, int(modes))
                 removed = True
-        self._forget(path, watcher)
+        self._unindex(path, watcher)
         return removed
 
     def remove_watcher(self, watcher: W) -> None:
-        """Takes a watcher away from all paths."""
+        """Remove a watcher from all paths."""
         for path in self._paths.pop(watcher, ()):
             for table in (self._data, self._child):
                 if watcher in table.get(path, {}):
-                    self._take(table, path, watcher, int(ALL_MODES))
+                    self._remove_modes(table, path, watcher, int(ALL_MODES))
 
-    def _take(self, table: _Table[W], path: str, watcher: W, modes: int) -> None:
+    def _remove_modes(self, table: _Table[W], path: str, watcher: W, modes: int) -> None:
         watchers = table[path]
         if watchers[watcher] & modes & _RECURSIVE:
             self._recursive -= 1
@@ -143,8 +141,8 @@ class Watches(Generic[W]):
         if not watchers:
             del table[path]
 
-    def _forget(self, path: str, watcher: W) -> None:
-        """The path is no longer one of the watcher's, unless it stands there still."""
+    def _unindex(self, path: str, watcher: W) -> None:
+        """Remove a path from the watcher's index, unless the watcher still has a watch there."""
         if any(watcher in table.get(path, {}) for table in (self._data, self._child)):
             return
         paths = self._paths.get(watcher)
@@ -154,14 +152,14 @@ class Watches(Generic[W]):
                 del self._paths[watcher]
 
     def clear(self) -> list[W]:
-        """Disarms all; returns each watcher once."""
+        """Remove all watches, and return each watcher once."""
         watchers = list(self._paths)
         for table in (self._data, self._child, self._paths):
             table.clear()
         self._recursive = 0
         return watchers
 
-    # -- looking
+    # -- queries
 
     def has(
         self, path: str, watcher: W, modes: Mode = ALL_MODES, *, data: bool = True, children: bool = True
@@ -175,17 +173,17 @@ class Watches(Generic[W]):
         return path in self._data or path in self._child
 
     def paths_of(self, *, data: bool) -> list[str]:
-        """Paths with a watch that hears once, of data or of children."""
+        """Return the paths that have a one-time data watch or, without `data`, a one-time child watch."""
         table = self._data if data else self._child
         return [path for path, found in table.items() if any(modes & _ONCE for modes in found.values())]
 
-    def standing(self, modes: Mode) -> list[tuple[str, W]]:
-        """(path, watcher) of the watches that stay."""
+    def persistent_watches(self, modes: Mode) -> list[tuple[str, W]]:
+        """Return (path, watcher) for each persistent or recursive watch of these modes."""
         return [
             (path, watcher)
             for path, found in self._data.items()
-            for watcher, standing in found.items()
-            if standing & modes
+            for watcher, registered in found.items()
+            if registered & modes
         ]
 
     def paths(self, watcher: W) -> set[str]:

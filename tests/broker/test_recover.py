@@ -29,7 +29,7 @@ def test_topics_come_back_when_the_znodes_are_damaged_and_when_they_are_lost(own
     log.write_bytes(damaged)
     os.close(own.launch())
     assert own.wait() == ExitCode.DATAERR
-    assert "good transactions follow" in own.err
+    assert "valid transactions follow" in own.err
     assert "`pykbroker recover --data-dir DIR`" in own.err
     said = recover(own)
     assert ".damaged-" in said

@@ -169,7 +169,7 @@ async def test_writes_in_flight_are_in_doubt_and_reads_are_asked_again(autojump_
             nursery.start_soon(attempt, "write", store.set("/a", b"y"))
             nursery.start_soon(attempt, "read", store.get("/a"))
             link = store._link
-            while not link._flying:
+            while not link._in_flight:
                 await trio.lowlevel.checkpoint()
             house.network.cut()
         assert isinstance(outcomes["write"], ConnectionLoss)

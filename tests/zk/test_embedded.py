@@ -145,7 +145,7 @@ async def test_a_failed_sync_closes_the_store_because_nobody_knows_what_is_durab
     await store.exists("/a", heard)
     await store.exists("/b", heard)
     disk.fsync_fails = True
-    with pytest.raises(ConnectionLoss, match="synced"):
+    with pytest.raises(ConnectionLoss, match="flushed"):
         await store.create("/c")
     assert store.closed
     assert isinstance(store.database.failure, OSError)
@@ -214,7 +214,7 @@ async def test_a_write_that_cannot_be_taken_back_is_overwritten_by_the_next() ->
         await store.set("/a", b"3")
     crashed = open_on(disk.after_kill())
     assert (await crashed.get("/a"))[0] == b"1"
-    assert crashed.database.recovery.cut_bytes == 50
+    assert crashed.database.recovery.truncated_bytes == 50
     disk.truncate_fails = False
     await store.set("/a", b"4")
     assert (await open_on(disk.after_kill()).get("/a"))[0] == b"4"

@@ -12,7 +12,7 @@ from tests.zk import network
 from tests.zk.network import House, open_house
 from tests.zk.test_server import Raw, create, raw
 from zk import proto, schemas
-from zk.access import MOST_ENTRIES, Identity, allows
+from zk.access import MAX_ACL_ENTRIES, Identity, allows
 from zk.data import OPEN_ACL_UNSAFE, Acl, Perms, WatchEvent
 from zk.errors import BadArguments, InvalidACL
 from zk.operations import Create, Multi
@@ -53,7 +53,7 @@ async def with_ephemerals(house: House, count: int) -> tuple[Raw, Portions]:
 
 @pytest.fixture
 def _small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zk.expiry.EPHEMERALS_AT_ONCE", 10)
+    monkeypatch.setattr("zk.expiry.EPHEMERALS_PER_TXN", 10)
 
 
 @pytest.mark.usefixtures("_small_portions")
@@ -119,7 +119,7 @@ async def test_the_answers_to_one_request_have_room_in_memory() -> None:
 
 
 async def test_clients_that_do_not_read_share_a_bounded_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zk.connection.MAX_UNSENT_BYTES_OF_ALL", 20_000)
+    monkeypatch.setattr("zk.connection.MAX_TOTAL_UNSENT_BYTES", 20_000)
     async with open_house() as house:
         lazy = [await raw(house) for _ in range(10)]
         for client in lazy:
@@ -139,7 +139,7 @@ async def test_clients_that_do_not_read_share_a_bounded_room(monkeypatch: pytest
 async def test_a_list_has_a_bounded_number_of_entries() -> None:
     async with open_house() as house:
         client = await raw(house)
-        acl = [Acl(Perms.READ, "ip", f"10.0.{each}.0/24") for each in range(MOST_ENTRIES + 1)]
+        acl = [Acl(Perms.READ, "ip", f"10.0.{each}.0/24") for each in range(MAX_ACL_ENTRIES + 1)]
         assert await create(client, "/a", acl=acl) == InvalidACL.code
         assert (await create(client, "/a", acl=acl[:-1])).path == "/a"
 

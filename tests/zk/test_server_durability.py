@@ -171,7 +171,7 @@ async def test_a_disk_that_fails_ends_the_server_and_nothing_is_acknowledged() -
 
 
 async def test_many_are_told_of_one_write_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zk.server.RESUMED_AT_ONCE", 2)
+    monkeypatch.setattr("zk.server.RESUME_BATCH_SIZE", 2)
     async with open_house() as house:
         clients = [await raw(house) for _ in range(20)]
         for client in clients:

@@ -99,7 +99,7 @@ def test_a_log_torn_at_any_byte_of_its_last_record_keeps_all_before_it(machine: 
     for size in range(len(raw), len(whole)):
         torn = Machine(with_file(machine.disk, "log.1", whole[:size]))
         assert torn.tree.nodes == before
-        assert torn.recovery.cut_bytes == size - len(raw)
+        assert torn.recovery.truncated_bytes == size - len(raw)
         cut = whole[len(raw) : size]
         assert torn.disk.contents().get(f"{DATA}/cut.log.1", b"") == cut.rstrip(b"\0")
         torn.do(last)
@@ -128,7 +128,7 @@ def test_a_bad_record_in_the_middle_is_an_error_and_not_forgotten(machine: Machi
     raw = bytearray(machine.disk.contents()[f"{DATA}/log.1"])
     raw[60] ^= 1
     disk = with_file(machine.disk, "log.1", bytes(raw))
-    with pytest.raises(CorruptStore, match=r"log\.1 is damaged at byte 16, .*backup"):
+    with pytest.raises(CorruptStore, match=r"log\.1 is corrupt at byte 16, .*backup"):
         Machine(disk)
     assert not disk.locks
     assert disk.contents()[f"{DATA}/log.1"] == raw
@@ -283,7 +283,7 @@ def test_a_held_directory_a_foreign_one_and_a_foreign_file() -> None:
         Machine(foreign)
     assert set(foreign.contents()) == {"/zk/homework.txt"}
     not_a_log = MemoryDisk.holding({f"{DATA}/log.1": b"#!/bin/sh\necho hello world\n"})
-    with pytest.raises(CorruptStore, match="no transaction log"):
+    with pytest.raises(CorruptStore, match="not a transaction log"):
         Machine(not_a_log)
 
 

@@ -111,7 +111,7 @@ def test_clearing_returns_each_watcher_once() -> None:
 
 def test_a_persistent_watch_stays_and_hears_of_children_too() -> None:
     watches: Watches[str] = Watches()
-    watches.watch_always("/a", "x", Mode.PERSISTENT)
+    watches.watch_persistent("/a", "x", Mode.PERSISTENT)
     watches.watch_data("/a", "x")
     for _ in range(2):
         for kind in (CREATED, CHANGED, CHILDREN, DELETED):
@@ -125,8 +125,8 @@ def test_a_persistent_watch_stays_and_hears_of_children_too() -> None:
 
 def test_a_recursive_watch_hears_of_all_below_and_not_of_lists_of_children() -> None:
     watches: Watches[str] = Watches()
-    watches.watch_always("/a", "x", Mode.RECURSIVE)
-    watches.watch_always("/", "top", Mode.RECURSIVE)
+    watches.watch_persistent("/a", "x", Mode.RECURSIVE)
+    watches.watch_persistent("/", "top", Mode.RECURSIVE)
     for path, told in (("/a", ["x", "top"]), ("/a/b/c", ["x", "top"]), ("/ab", ["top"])):
         assert [watcher for watcher, _ in watches.trigger([event(CREATED, path)])] == told
         assert watches.trigger([event(CHILDREN, path)]) == []

@@ -19,8 +19,8 @@ BUGS = (
             Edit(
                 "zk/tree.py",
                 (
-                    "            if node[9]:  # ephemeral_owner; by number, as this loop is part of every start\n"
-                    "                self._own(path, node.ephemeral_owner)\n"
+                    "            if node[9]:  # ephemeral_owner; indexing is faster, and this loop runs at every startup.\n"
+                    "                self._index_owner(path, node.ephemeral_owner)\n"
                 ),
                 "",
             ),
@@ -39,8 +39,8 @@ BUGS = (
         (
             Edit(
                 "zk/link.py",
-                ("            if call.reads:\n                again.append(call)"),
-                ("            if call.wanted:\n                again.append(call)"),
+                ("            if call.is_retriable:\n                resend.append(call)"),
+                ("            if call.is_awaited:\n                resend.append(call)"),
             ),
         ),
     ),
