@@ -26,6 +26,7 @@ from pykbroker.server.partitions.partition_reads import (
     READ_UNCOMMITTED,
     PartitionRead,
 )
+from pykbroker.server.partitions.roles import Role
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
     AbortedTransaction,
@@ -164,7 +165,9 @@ def read_one(
     """left, byte_count: bytes that the answer may still take, and has. Raises: ApiError, OSError."""
     min_one = not byte_count
     epoch = wanted.current_leader_epoch  # every negative number means none (FetchRequest.optionalEpoch)
-    from_any = partition.stood_down if isolation == READ_ALL else ctx.version >= FIRST_FROM_FOLLOWERS
+    from_any = (
+        partition.role is Role.SUSPENDED if isolation == READ_ALL else ctx.version >= FIRST_FROM_FOLLOWERS
+    )
     partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, from_any)
     if wanted.fetch_offset > partition.log.log_end_offset:
         # This replica has not come that far, which says nothing of the leader. A consumer that heard OFFSET_OUT_OF_RANGE

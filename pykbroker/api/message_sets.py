@@ -85,7 +85,7 @@ async def message_set(
         try:
             records, offset = await ctx.run_in_thread(converted, got)
         except OSError as error:  # of a large batch, which is read there
-            partition.note_unreadable(error, offset)
+            partition.faults.record_read_failure(error, offset)
             raise
         if records:
             return got._replace(records=records)

@@ -141,7 +141,7 @@ async def survey(broker: Services) -> Survey:
             if me in each.replicas:
                 counts.replicas += 1
                 counts.failed += replica is None
-                if replica is not None and (replica.storage_failed or replica.is_offline):
+                if replica is not None and (replica.faults.write_failed or replica.is_offline):
                     counts.failed_directories.add(directory_of(replica))
                 held.append(row)
     groups, states = await survey_groups(broker, turns)

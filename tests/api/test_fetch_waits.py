@@ -37,7 +37,7 @@ async def test_nothing_comes_until_the_deadline(broker: DataPath, autojump_clock
     broker.have(topic("t"))
     response, seconds = await timed(fetch(broker, wanted("t"), min_bytes=1, max_wait_ms=500))
     assert (sizes(response), seconds) == ([0], pytest.approx(0.5))
-    assert not any(broker.partition().fetch_waiters)
+    assert not any(broker.partition().waiters.fetches)
 
 
 async def test_thousands_that_are_due_together_read_a_few_at_a_time(
@@ -164,7 +164,7 @@ async def test_lost_partition_ends_the_wait(broker: DataPath, autojump_clock: An
     expected = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if what == "deleted" else ErrorCode.FENCED_LEADER_EPOCH
     assert rows(response)[0].error_code == expected
     assert seconds == pytest.approx(1)
-    assert not any(broker.partition("u").fetch_waiters)
+    assert not any(broker.partition("u").waiters.fetches)
 
 
 def test_error_is_answered_at_once(broker: DataPath) -> None:
@@ -197,7 +197,7 @@ async def test_cancelled_wait_leaves_no_waiter(broker: DataPath, autojump_clock:
     broker.have(topic("t"))
     with trio.move_on_after(1):
         await fetch(broker, wanted("t"), min_bytes=1, max_wait_ms=60_000)
-    assert not any(broker.partition().fetch_waiters)
+    assert not any(broker.partition().waiters.fetches)
 
 
 @pytest.mark.parametrize("min_bytes", [1, 200])
@@ -239,7 +239,7 @@ async def test_what_comes_while_many_partitions_are_read_again_ends_the_wait(
         @nursery.start_soon
         async def write() -> None:
             await trio.sleep(1)
-            broker.partition().wake_fetches()
+            broker.partition().waiters.wake_fetches()
             for _ in range(later):
                 await trio.lowlevel.checkpoint()
             append(broker, b"v")
@@ -269,4 +269,4 @@ async def test_a_client_that_ends_its_stream_is_answered_with_what_there_is(brok
         (hurry,) = told
         hurry()
     assert sizes(responses[0]) == [len(batch(b"one"))]
-    assert not any(broker.partition().fetch_waiters)
+    assert not any(broker.partition().waiters.fetches)

@@ -225,7 +225,7 @@ async def test_a_directory_that_takes_no_writes_is_counted(world: MemoryWorld) -
         await create(client, "orders")
         name = "kafka_log_logmanager_offlinelogdirectorycount"
         before = await scrape(network, "b0")
-        broker.replicas.partition("orders", 0).storage_failed = True  # as after a write that failed
+        broker.replicas.partition("orders", 0).faults.write_failed = True  # as after a write that failed
         after = await scrape(network, "b0")
     assert (before.value(name), after.value(name)) == (0, 1)
 

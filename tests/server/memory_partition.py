@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import trio
-
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.log import Appended
 from pykbroker.log.producers import ProducerState
 from pykbroker.log.validate import AppendOrigin
+from pykbroker.server.partitions.disk_faults import DiskFaults
+from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
 from wire.errors import ErrorCode
 from wire.records.batch import PREFIX, iterate_batches, read_header
 from wire.records.record import Record, read_records
@@ -53,18 +53,14 @@ class MemoryPartition:
         self.replicates = True
         self.in_sync = True
         self.fails_with: Exception | None = None
-        self.storage_failed = False
-        self.unreadable: list[int] = []  # offsets at which a read has failed
-        self._moved = trio.Event()
+        self.faults = DiskFaults(self.topic, self.index)
+        self.waiters = PartitionWaiters()
         self._lost = False
-
-    def note_unreadable(self, _error: OSError, offset: int) -> None:
-        self.unreadable.append(offset)
 
     def append_as_leader(self, records: bytes, origin: AppendOrigin, required_acks: int = -1) -> Appended:
         assert origin is AppendOrigin.COORDINATOR
         assert required_acks == -1
-        self.storage_failed = isinstance(self.fails_with, OSError)
+        self.faults.write_failed = isinstance(self.fails_with, OSError)
         if self.fails_with is not None:
             raise self.fails_with
         ((_, header),) = iterate_batches(records)
@@ -89,29 +85,22 @@ class MemoryPartition:
     def replicate(self) -> None:
         """All that was appended is committed."""
         self.high_watermark = self.log.log_end_offset
-        self.unpark()
+        self.waiters.unpark()
 
     def lose_leadership(self) -> None:
         self._lost = True
-        self.unpark()
+        self.waiters.unpark()
 
     def lead(self) -> None:
         """The controller says so."""
         self.is_leader = True
         self.replicate()
 
-    async def park(self) -> None:
-        await self._moved.wait()
-
     async def wait_high_watermark(self, offset: int) -> None:
         while self.high_watermark < offset:
             if self._lost or not self.is_leader:
                 raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-            await self._moved.wait()
-
-    def unpark(self) -> None:
-        self._moved.set()
-        self._moved = trio.Event()
+            await self.waiters.park()
 
     def records(self) -> list[Record]:
         return [record for batch in self.log.batches for record in read_records(batch)]

@@ -61,6 +61,6 @@ def check_flushed(partition: Partition) -> None:
                 raise Surprise(f"{flushed}, and {segment.handle.path} is not synced")
             # A cut may bring the end down to the recovery point while that file waits for a flush.
             if disk.inode(segment.aborted.path).unsynced and not (
-                segment.aborted.unsynced or partition._flushing
+                segment.aborted.unsynced or partition.flusher.is_flushing
             ):
                 raise Surprise(f"{flushed}, and {segment.aborted.path} is not synced")

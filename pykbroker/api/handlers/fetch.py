@@ -30,6 +30,7 @@ from pykbroker.errors import ApiError
 from pykbroker.log.epochs import NO_EPOCH
 from pykbroker.machine.turns import Turns
 from pykbroker.server.partitions.fetch_waiters import FetchWaiter
+from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
 from wire.errors import ErrorCode
 from wire.messages.fetch import (
@@ -127,7 +128,8 @@ def hear_follower(ctx: Context, partitions: Sequence[SessionPartition], state: R
             partition = find(ctx, wanted)
             if wanted.current_leader_epoch != partition.leader_epoch or partition.followers is None:
                 continue
-            if partition.follower_fetches(
+            if record_follower_fetch(
+                partition,
                 state.replica_id,
                 wanted.fetch_offset,
                 wanted.log_start_offset,

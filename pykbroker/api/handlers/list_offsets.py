@@ -25,17 +25,18 @@ from pykbroker.api.long_requests import Steps, take_at_once, take_in_turns
 from pykbroker.api.partitions import FAILURES, code_of, refused_rows
 from pykbroker.errors import ApiError
 from pykbroker.machine.turns import Turns
-from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.partition_reads import (
+from pykbroker.server.partitions.offset_lookups import (
     EARLIEST,
     EARLIEST_LOCAL,
     EARLIEST_PENDING_UPLOAD,
-    ISOLATION_LEVELS,
     LATEST,
     LATEST_TIERED,
     MAX_TIMESTAMP,
-    READ_ALL,
+    segment_offsets,
+    special_offset,
 )
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.partition_reads import ISOLATION_LEVELS, READ_ALL
 from wire.errors import ErrorCode
 from wire.messages.list_offsets import (
     ListOffsetsPartition,
@@ -120,13 +121,14 @@ def look_up(
         if ctx.version < FIRST_BY_RECORD:
             if asked.max_num_offsets < 0:
                 raise ApiError(ErrorCode.INVALID_REQUEST)
-            row.old_style_offsets = partition.segment_offsets(timestamp, asked.max_num_offsets)
+            now_ms = ctx.broker.clock.now_ms()
+            row.old_style_offsets = segment_offsets(partition, timestamp, asked.max_num_offsets, now_ms)
             return row
     except FAILURES as error:
         row.error_code = int(told("ListOffsets", ctx.version, code_of(error)))
         return row
     isolation = isolation_of(request)
-    found = partition.offset_for(timestamp, isolation)
+    found = special_offset(partition, timestamp, isolation)
     if timestamp == LATEST and isolation != READ_ALL and not partition.knows_committed_end:
         row.error_code = unavailable(ctx)
     elif found is None:

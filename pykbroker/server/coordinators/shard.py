@@ -142,7 +142,7 @@ class Shard(Generic[Command, MachineRecord]):
         self._long: Decision[MachineRecord] | None = None  # is being taken in, while others have their turn
         self._applied_upto = 0
         # What is applied and cannot be written costs a replay, and all that wait their answers.
-        self._reads_until = trio.current_time() + PROBE_S if partition.storage_failed else 0.0
+        self._reads_until = trio.current_time() + PROBE_S if partition.faults.write_failed else 0.0
         self._last_ticket = 0
         self._task_runs = False
         self._performs = False
@@ -166,7 +166,7 @@ class Shard(Generic[Command, MachineRecord]):
         try:
             await trio.sleep(delay_s)
             while self.state is ShardState.LOADING and not self._partition.is_leader:
-                await self._partition.park()
+                await self._partition.waiters.park()
             async with replaying:
                 if self.state is not ShardState.LOADING:
                     return
@@ -209,7 +209,7 @@ class Shard(Generic[Command, MachineRecord]):
         if self.state is ShardState.CLOSED:
             return
         if self.state is ShardState.LOADING:
-            self._partition.unpark()  # `_load` may wait there
+            self._partition.waiters.unpark()  # `_load` may wait there
         self.state = ShardState.CLOSED
         self.loading_ended.set()
         self._timers.clear()
@@ -238,7 +238,7 @@ class Shard(Generic[Command, MachineRecord]):
         return self.state is ShardState.LOADING
 
     def may_be_deposed(self) -> bool:
-        """See `ReplicatedPartition.may_be_deposed`. A broker that was away may find in the znodes that it leads, and has to
+        """See `Partition.may_be_deposed`. A broker that was away may find in the znodes that it leads, and has to
         hear from the controller whether its log still counts.
         """
         return not self._partition.is_leader or self._partition.may_be_deposed()
@@ -346,7 +346,7 @@ class Shard(Generic[Command, MachineRecord]):
 
     def _refusal(self) -> ApiError | None:
         """Why nothing can be written now."""
-        if self._partition.storage_failed and trio.current_time() < self._reads_until:
+        if self._partition.faults.write_failed and trio.current_time() < self._reads_until:
             return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the disk of {self.name} takes no writes")
         try:
             self._partition.check_min_insync_replicas()

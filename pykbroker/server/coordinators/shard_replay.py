@@ -60,7 +60,7 @@ async def replay(
         try:
             data = source.read(offset, READ_BYTES, end, True)
         except OSError as error:
-            partition.note_unreadable(error, offset)  # another broker may have it, and coordinates then
+            partition.faults.record_read_failure(error, offset)  # another broker may take over
             raise
         before, offset = offset, replaying.read(data, offset)
         if offset == before:

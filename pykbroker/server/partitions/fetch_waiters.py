@@ -4,15 +4,71 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import trio
 
-if TYPE_CHECKING:
-    from pykbroker.server.partitions.partition_reads import ReadablePartition
+from pykbroker.server.partitions.partition_reads import READ_ALL
 
+UNPARKED_AT_ONCE = 50
 AWAKE_AT_ONCE = 16
 ASLEEP, IN_LINE, AWAKE, OVER = range(4)
+
+
+class PartitionWaiters:
+    """All that waits for one partition.
+
+    Attributes:
+        parked: The tasks that wait for a change, such as a flush or a higher high watermark. Each one checks its own
+            condition when it is woken.
+        fetches: The waiting fetches, indexed by isolation level.
+    """
+
+    __slots__ = ("fetches", "parked")
+
+    def __init__(self) -> None:
+        self.parked: trio.lowlevel.ParkingLot | None = None
+        self.fetches: tuple[dict[FetchWaiter, None], ...] = ({}, {}, {})
+
+    async def park(self) -> None:
+        """Wait for the next `unpark`."""
+        if self.parked is None:
+            self.parked = trio.lowlevel.ParkingLot()
+        lot = self.parked
+        try:
+            await lot.park()
+        finally:
+            if lot is not self.parked:
+                lot.unpark()
+
+    def unpark(self) -> None:
+        """Wake all parked tasks: some of them now, and each of those wakes one more.
+
+        Thousands may be parked, and Trio runs all ready tasks before it polls the sockets again.
+        """
+        if self.parked:
+            lot, self.parked = self.parked, None
+            lot.unpark(count=UNPARKED_AT_ONCE)
+
+    def wake_fetches(self) -> None:
+        for waiters in self.fetches:
+            for waiter in tuple(waiters):
+                waiter.wake()
+
+    def wake_committed(self, include_followers: bool) -> None:
+        """Wake all that waits for a higher high watermark."""
+        self.unpark()
+        for waiters in self.fetches[: None if include_followers else READ_ALL]:
+            for waiter in tuple(waiters):
+                waiter.wake()
+
+    def wake_all(self) -> None:
+        self.unpark()
+        self.wake_fetches()
+
+
+class HasWaiters(Protocol):
+    waiters: PartitionWaiters
 
 
 class Awakening:
@@ -57,7 +113,7 @@ class FetchWaiter:
 
     def __init__(
         self,
-        partitions: Sequence[ReadablePartition],
+        partitions: Sequence[HasWaiters],
         missing_bytes: int,
         awakening: Awakening,
         isolation: int = 0,
@@ -69,7 +125,7 @@ class FetchWaiter:
         self._partitions = partitions
         self._isolation = isolation
         for partition in partitions:
-            partition.fetch_waiters[isolation][self] = None
+            partition.waiters.fetches[isolation][self] = None
 
     def appended(self, count: int) -> None:
         """`count` more bytes can be read."""
@@ -109,4 +165,4 @@ class FetchWaiter:
     def close(self) -> None:
         self._sleep(OVER)
         for partition in self._partitions:
-            partition.fetch_waiters[self._isolation].pop(self, None)
+            partition.waiters.fetches[self._isolation].pop(self, None)

@@ -35,20 +35,17 @@ class OwnOrders:
             self._hear(old, new)
 
     def put_in_doubt(self) -> None:
-        """The broker's registration is gone, so others may have been elected (replicated_partition.py)."""
+        """The broker's registration is gone, so others may have been elected (roles.py)."""
         for each in self._replicas:
             each.in_doubt |= each.followers is not None
 
     def lead_nothing(self) -> None:
         """Before the logs tell older znodes how far they go, by which leaders are chosen: they must not go on meanwhile."""
-        self._replicas.leads_nothing = True
-        for each in self._replicas:
-            if each.followers is not None:
-                each.give_up_leading()
+        self._replicas.resign_all()
 
     def lead_again(self) -> None:
         """Before the broker registers anew, after which the controller tells it everything."""
-        self._replicas.leads_nothing = False
+        self._replicas.allow_leading()
 
     def repeat(self, image: ClusterImage) -> None:
         """All that this broker has told itself, if it is the controller."""

@@ -1,48 +1,75 @@
-"""A partition on this broker: what is written to it, by clients where it leads and by its leader where it follows.
+"""One replica of a partition on this broker: its role, its high watermark, and appends to and reads from its log.
 
-Theory of operation. Appending is synchronous: check, write, move the high watermark, wake, with no await in between, so the
-order of appends is the order of calls and needs no lock.
+An append is synchronous. It validates, writes, advances the high watermark and wakes the waiters without an await in
+between, so records are stored in the order of the calls and no lock is needed.
 
-A partition has layers, and each knows those above it in this list:
+Invariants:
 
-    partition_reads.py        what can be read, and up to where
-    stored_partition.py       what is on the disk, and who waits for it
-    replicated_partition.py   who leads, and what is committed
-    partition.py              what is written
+1. `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`. Followers read up to the log end offset,
+   consumers up to the high watermark, and `read_committed` consumers up to the last stable offset.
+2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
+   With followers, in_sync_replicas.py derives it from their fetches. If `flush.messages` requires a flush, the leader's own
+   copy counts only after that flush.
+3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
+   the leadership is in doubt (roles.py).
+4. Losing the leadership or the log wakes every waiter.
 
-To a follower batches come as they stand in the leader's log, with their offsets and leader epochs. It may have records that
-never were committed, from a leader that died: they go when the new leader says that its log is another one there. Consumers
-saw none of them, since they were above the high watermark. (Kafka: Partition.scala, ReplicaFetcherThread)
+`Partition` declares all state of a replica. Its parts are `PartitionWaiters`, `LogFlusher` and `DiskFaults`. The functions
+in leader_and_isr.py, follower_tracking.py, offset_lookups.py, record_deletion.py and replication/truncation.py operate on
+it.
+
+Kafka counterparts: Partition, DelayedProduce.
 """
 
 from __future__ import annotations
 
+from functools import partial
+
 from pykbroker.config.topic_settings import NEVER, TopicSettings
+from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.core.cluster.topics import is_internal
-from pykbroker.core.replication.refused_batches import Pipelines, is_idempotent
+from pykbroker.core.replication.in_sync_replicas import Leadership
+from pykbroker.core.replication.refused_batches import is_idempotent
 from pykbroker.core.replication.throttle import lists
 from pykbroker.errors import ApiError
 from pykbroker.log.batch_file import BatchFile
-from pykbroker.log.epochs import EpochEnd, common_end
+from pykbroker.log.epochs import NO_EPOCH, EpochEnd
+from pykbroker.log.file_slice import FileSlice
 from pykbroker.log.log import Appended, Log
 from pykbroker.log.validate import AppendOrigin, Checked, header_of
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
-from pykbroker.server.partitions.replicated_partition import ReplicaRules, ReplicatedPartition
+from pykbroker.server.partitions.disk_faults import DiskFaults
+from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
+from pykbroker.server.partitions.log_flusher import LogFlusher
+from pykbroker.server.partitions.partition_reads import (
+    READ_ALL,
+    READ_COMMITTED,
+    READ_UNCOMMITTED,
+    PartitionRead,
+    aborted_transactions,
+    diverging_epoch,
+    skip_empty_batches,
+)
+from pykbroker.server.partitions.replica_rules import ReplicaRules
+from pykbroker.server.partitions.roles import Role
 from wire.errors import ErrorCode
-from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
+from wire.records.batch import HEADER_SIZE, BatchHeader
 from wire.records.markers import EndMarker, build_marker
 
 logger = get_logger(__name__)
 
 
-class Partition(ReplicatedPartition):
-    """One partition that this broker holds. sends_throttled, fetches_throttled: the topic lists this replica among those
-    that are copied at a bounded rate.
-    """
+class Partition:
+    """One replica on this broker."""
 
-    __slots__ = ("_pipelines", "fetches_throttled", "is_internal", "sends_throttled", "topic_id")
+    __slots__ = (  # noqa: RUF023 - in the order of the constructor
+        "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
+        "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
+        "settings", "flush_messages", "sends_throttled", "fetches_throttled", "min_isr", "has_few", "_logged_isr",
+        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_pipelines",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -56,39 +83,260 @@ class Partition(ReplicatedPartition):
         threads: Threads,
         rules: ReplicaRules,
     ) -> None:
-        super().__init__(topic, index, log, settings, broker_id, clock, threads, rules)
-        self.topic_id = topic_id
+        self.topic, self.topic_id, self.index = topic, topic_id, index
         self.is_internal = is_internal(topic)
-        self._pipelines = Pipelines() if rules.pipelines is None else rules.pipelines
+        self.log = log
+        self.closed = False  # The replica was deleted or shut down, and rejects every use.
+        self.is_offline = False  # Its disk has failed, so it does not fetch (failed_log_dirs.py).
+
+        self.role = Role.FOLLOWER
+        self.is_leader = False  # Caches `role is Role.LEADER` for the request path.
+        self.in_doubt = False  # Another leader may have been elected (roles.py).
+        self.leader, self.leader_epoch = NO_LEADER, NO_EPOCH
+        self.replicas: tuple[int, ...] = ()
+        self.isr: tuple[int, ...] = ()
+        self.followers: Leadership | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
+        self.high_watermark = log.log_start_offset
+
+        # `update_settings` derives these from the topic's settings.
+        self.settings = settings
+        self.flush_messages = 0  # 0 means that no number of records forces a flush.
+        self.sends_throttled = self.fetches_throttled = False
+        self.min_isr = 1
+        self.has_few = False  # The ISR is smaller than min.insync.replicas.
+        self._logged_isr: tuple[int, ...] | None = None  # The last ISR that was logged as too small.
+
+        self.waiters = PartitionWaiters()
+        self.faults = DiskFaults(topic, index)
+        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flushes)
+        self.broker_id, self.clock, self._threads = broker_id, clock, threads
+        self.rules, self._pipelines = rules, rules.pipelines
         self.take_settings(settings)
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.index}"
 
     def __repr__(self) -> str:
-        return f"<Partition {self.topic}-{self.index} epoch {self.leader_epoch} high watermark {self.high_watermark}>"
+        return f"<Partition {self} epoch {self.leader_epoch} high watermark {self.high_watermark}>"
 
     def take_settings(self, settings: TopicSettings) -> None:
-        """The topic's settings, new or changed."""
         self.settings = settings
         self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
-        self._count_min_isr()
-        self.sends_throttled = lists(
-            settings.leader_replication_throttled_replicas, self.index, self._broker_id
-        )
-        self.fetches_throttled = lists(
-            settings.follower_replication_throttled_replicas, self.index, self._broker_id
-        )
+        self.update_min_isr()
+        replica = self.index, self.broker_id
+        self.sends_throttled = lists(settings.leader_replication_throttled_replicas, *replica)
+        self.fetches_throttled = lists(settings.follower_replication_throttled_replicas, *replica)
         if settings is not self.log.settings:
             self.log.update_settings(settings)
 
     def take_log(self, log: Log) -> None:
-        """The log stands in another directory now, with the same content."""
+        """Switch to an identical log in another log directory."""
         self.log = log
         if self.is_leader:
-            self._begin_epoch()
+            self.assign_epoch()
 
-    # as the leader
+    def close(self) -> None:
+        self.closed, self.followers = True, None
+        self.set_role(Role.RESIGNED)
+        self.faults.close()
+        self.waiters.wake_all()
+
+    # Role changes. roles.py defines the roles and lists the transitions.
+
+    def give_up_leading(self, role: Role = Role.RESIGNED) -> None:
+        """Stop leading and forget the followers until the controller names the leader again."""
+        self.set_role(role)
+        self.leader, self.followers, self.in_doubt = NO_LEADER, None, True
+        self.waiters.wake_all()
+
+    def stand_down(self) -> None:
+        """Reject clients so that they look for another leader, but keep serving followers."""
+        self.set_role(Role.SUSPENDED)
+        self.leader = NO_LEADER
+        self.waiters.wake_all()
+
+    def lead_on(self) -> None:
+        """Serve clients again, in the same leader epoch."""
+        self.set_role(Role.LEADER)
+        self.leader = self.broker_id
+        self.advance_high_watermark()
+        self.waiters.wake_all()
+
+    def trust(self) -> None:
+        """End the doubt: the ZooKeeper session has survived, so no other leader was elected."""
+        self.in_doubt = False
+        if self.role is Role.SUSPENDED:
+            self.lead_on()
+        self.waiters.wake_all()
+
+    def set_role(self, role: Role) -> None:
+        self.role, self.is_leader = role, role is Role.LEADER
+
+    def assign_epoch(self) -> None:
+        """Record the leader epoch in the log. The checkpoint file may lag, because every batch carries its epoch too."""
+        try:
+            self.log.assign_epoch(self.leader_epoch)
+        except OSError as error:
+            self.faults.record_write_failure(error)
+
+    def check_leader(self, current_leader_epoch: int = NO_EPOCH, followers_too: bool = False) -> None:
+        """Raise FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH or NOT_LEADER_OR_FOLLOWER if a request cannot be served here.
+
+        Args:
+            current_leader_epoch: The epoch that the client expects, or -1 (KIP-320).
+            allow_follower: Any replica may serve the request (KIP-392).
+        """
+        if current_leader_epoch != NO_EPOCH and current_leader_epoch != self.leader_epoch:
+            older = current_leader_epoch < self.leader_epoch
+            raise ApiError(ErrorCode.FENCED_LEADER_EPOCH if older else ErrorCode.UNKNOWN_LEADER_EPOCH)
+        if not self.is_leader and (self.closed or not followers_too):
+            raise self._not_leader_error()
+
+    def _not_leader_error(self) -> ApiError:
+        return ApiError(
+            ErrorCode.NOT_LEADER_OR_FOLLOWER,
+            f"{self} is being deleted or shut down" if self.closed else f"broker {self.leader} leads {self}",
+        )
+
+    def has_doubt(self) -> bool:
+        """Return whether this leader is in doubt, or would be if its process had not just been paused."""
+        return self.followers is not None and (self.in_doubt or self.rules.others_may_lead())
+
+    def may_be_deposed(self) -> bool:
+        """Return whether this leader is in doubt and an electable follower has stopped fetching.
+
+        Another broker may then have newer records, so no response may rely on this log alone.
+        """
+        if self.followers is None or not self.has_doubt():
+            return False
+        return self.followers.is_left(self.clock.monotonic_ms() - self.rules.silence_ms)
+
+    # The size of the ISR.
+
+    def update_min_isr(self) -> None:
+        """Cap `min.insync.replicas` at the number of replicas, and compare the ISR with it."""
+        self.min_isr = min(self.settings.min_insync_replicas, max(1, len(self.replicas)))
+        self.has_few = len(self.isr) < self.min_isr
+        if self.followers is not None:
+            self.followers.min_isr = self.min_isr
+
+    def check_min_insync_replicas(self) -> None:
+        """Raise NOT_ENOUGH_REPLICAS if the ISR is smaller than `min.insync.replicas`."""
+        if not self.has_few:
+            return
+        if self._logged_isr != self.isr:  # Producers may retry without ever reporting the error.
+            self._logged_isr = self.isr
+            logger.warning(
+                "%s-%d takes no writes with acks=all: of its replicas %s only %s are in sync, and min.insync.replicas is %d",
+                *(self.topic, self.index, list(self.replicas), list(self.isr), self.min_isr),
+            )
+        raise ApiError(
+            ErrorCode.NOT_ENOUGH_REPLICAS,
+            f"{self} has {len(self.isr)} in-sync replicas, min.insync.replicas={self.min_isr}",
+        )
+
+    def is_cut_off(self) -> bool:
+        """See `LeaderState.is_isolated`."""
+        now_ms = self.clock.monotonic_ms()
+        return self.followers is not None and self.followers.is_cut_off(self.log.log_end_offset, now_ms)
+
+    # The high watermark.
+
+    def set_high_watermark(self, offset: int) -> None:
+        """Set the high watermark, clamped to the log. Every change goes through here (invariant 1)."""
+        log = self.log
+        start, end = log.log_start_offset, log.log_end_offset
+        self.high_watermark = end if offset > end else start if offset < start else offset
+
+    def advance_high_watermark(self) -> bool:
+        """Advance a leader's high watermark as far as invariant 2 allows, and return whether it moved."""
+        if not self.is_leader:
+            return False
+        before = self.high_watermark
+        limit = self.log.recovery_point if self.awaits_flush else self.log.log_end_offset
+        if self.followers is not None:
+            limit = self.followers.high_watermark(before, limit, self.clock.monotonic_ms())
+        self.set_high_watermark(max(before, limit))
+        return self.high_watermark != before
+
+    def recheck_high_watermark(self) -> None:
+        if self.advance_high_watermark():
+            self.waiters.wake_committed(self.rules.reads_nearest)
+
+    def was_committed(self, high_watermark: int) -> bool:
+        """Return whether `high_watermark` covers all records that this leader had at the start of its epoch."""
+        return self.followers is None or self.followers.epoch_start <= high_watermark
+
+    @property
+    def knows_committed_end(self) -> bool:
+        """Whether a new leader has learned from its followers what is committed.
+
+        Until then its high watermark may be lower than an offset that a consumer has already read (KIP-207).
+        """
+        return self.was_committed(self.high_watermark)
+
+    # Waiting until records may be acknowledged. The caller sets the deadline. Each wait raises NOT_LEADER_OR_FOLLOWER if
+    # the leadership or the log is lost, and OSError if its flush fails.
+
+    async def wait_high_watermark(self, offset: int, cuts: int | None = None) -> None:
+        """Wait until all records before `offset` are committed.
+
+        The wait survives a new leader epoch of this broker, unless the log was truncated. A caller that has yielded since
+        the append passes the log's truncation count as of the append.
+
+        Raises:
+            ApiError: NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has shrunk below `min.insync.replicas`.
+        """
+        if cuts is None:
+            cuts = self.log.cuts
+        while True:
+            if not self.is_leader or self.log.cuts != cuts:
+                raise self._not_leader_error()
+            if self.has_few:  # The high watermark cannot advance until more replicas are in sync.
+                raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+            if self.high_watermark >= offset:
+                return
+            if self.awaits_flush and not self.flusher.is_flushing:
+                await self.flush()
+            else:
+                await self.waiters.park()
+
+    def delays_acks(self) -> bool:
+        """Return whether `acks=1` has to wait for more than the append."""
+        if self.followers is not None and self.rules.others_may_lead():
+            self.in_doubt = True  # After a pause of the whole process, no task has noticed the expiry yet.
+        return self.in_doubt or (self.flush_messages > 0 and self.awaits_flush)
+
+    async def wait_certain(self, offset: int, cuts: int) -> None:
+        """Wait until the doubt has ended or all records before `offset` are committed."""
+        while self.high_watermark < offset:
+            if not self.is_leader or self.log.cuts != cuts:
+                raise self._not_leader_error()
+            if not self.in_doubt:
+                return
+            await self.waiters.park()
+
+    async def wait_flushed(self, offset: int) -> None:
+        """Wait until `flush.messages` requires no further flush of the records before `offset`."""
+        while self.awaits_flush and self.log.recovery_point < offset:
+            if self.closed:
+                raise self._not_leader_error()
+            if self.flusher.is_flushing:
+                await self.waiters.park()
+            else:
+                await self.flush()
+
+    @property
+    def awaits_flush(self) -> bool:
+        """Whether `flush.messages` requires a flush before the log's tail counts."""
+        log = self.log
+        return bool(self.flush_messages) and log.log_end_offset - log.recovery_point >= self.flush_messages
+
+    async def flush(self) -> None:
+        await self.flusher.flush(lambda: self.log)
+        self.recheck_high_watermark()
+
+    # Appending.
 
     def append_as_leader(
         self,
@@ -98,14 +346,14 @@ class Partition(ReplicatedPartition):
         checked: Checked | None = None,
         header: BatchHeader | None = None,
     ) -> Appended:
-        """Write one batch. Synchronous, so that the order of calls is the order in the log.
+        """Append one batch. See `Log.append` for `checked` and `header`.
 
-        required_acks: -1 refuses when the ISR is smaller than min.insync.replicas. checked, header: as `Log.append`.
-
-        Raises: ApiError NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, and what the log refuses; OSError.
+        Raises:
+            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (only for `required_acks=-1`), or an error of the log.
+            OSError: The write failed.
         """
         if not self.is_leader:
-            raise self.refusal()
+            raise self._not_leader_error()
         if self.has_few and required_acks == -1:
             self.check_min_insync_replicas()
         if header is None:
@@ -114,88 +362,87 @@ class Partition(ReplicatedPartition):
             self._check_pipeline(header, only_unknown=True)
         try:
             appended = self.log.append(
-                records, self.leader_epoch, self._clock.now_ms(), origin, checked, header
+                records, self.leader_epoch, self.clock.now_ms(), origin, checked, header
             )
         except ApiError as error:
             if error.code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
                 self._check_pipeline(header)
             raise
         except OSError as error:
-            self.note_storage_failure(error)
+            self.faults.record_write_failure(error)
             raise
-        if self.storage_failed:
-            self.note_storage_recovery()
-        if appended.last_offset >= self.high_watermark:
-            self._commit(appended.last_offset + 1, len(records))
+        if self.faults.write_failed:
+            self.faults.record_write_success()
+        last_offset = appended.last_offset
+        if last_offset >= self.high_watermark:
+            self._after_append(last_offset + 1, len(records))
         return appended
 
-    def note_refusal(self, header: BatchHeader | None, error: ApiError | OSError) -> None:
-        """A client's batch was not written: what comes behind it in a pipeline is refused with the same error."""
-        code = error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
-        if code.retriable and header is not None:
-            self._pipelines.refuse((self.topic_id, self.index), header, code, self._clock.monotonic_ms())
-
-    def _check_pipeline(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
-        """For a batch that may be out of order. only_unknown: the log takes any batch of a producer that it does not know,
-        and judges the others itself.
-
-        Raises: ApiError with which one before it was refused.
-        """
-        if batch is None or not is_idempotent(batch):
-            return
-        known = self.log.producers.entries.get(batch.producer_id)
-        if known is not None and only_unknown:
-            return
-        written = None
-        if known is not None and known.epoch == batch.producer_epoch and known.batches:
-            written = known.batches[-1].last_sequence
-        place, now_ms = (self.topic_id, self.index), self._clock.monotonic_ms()
-        code = self._pipelines.refused(place, batch, written, now_ms)
-        if code is not None:
-            raise ApiError(code, "a batch that this producer has sent before was refused, and comes first")
-
-    def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, raises_epoch: bool) -> int:
-        """End the producer's transaction here, open or not; the offset behind the marker.
-
-        Raises: ApiError as `append_as_leader` and `ProducerState.check_marker`, which has raises_epoch; OSError.
-        """
-        if not self.is_leader:
-            raise self.refusal()
-        self.log.producers.note_committed(self.high_watermark)
-        self.log.producers.check_marker(producer_id, producer_epoch, end.coordinator_epoch, raises_epoch)
-        batch = build_marker(end, producer_id, producer_epoch, self._clock.now_ms())
-        return self.append_as_leader(batch, AppendOrigin.COORDINATOR).last_offset + 1
-
-    def _commit(self, log_end_offset: int, byte_count: int) -> None:
-        """The log has grown by `byte_count`: move the high watermark as far as it may go, and tell who waits."""
-        every, committed, all_of_it = self.fetch_waiters
+    def _after_append(self, log_end_offset: int, byte_count: int) -> None:
+        """Advance the high watermark and notify the waiters after the log has grown by `byte_count`."""
+        waiters = self.waiters
+        read_uncommitted, read_committed, read_all = waiters.fetches
         if self.followers is not None:
-            for waiter in tuple(all_of_it):
+            for waiter in tuple(read_all):
                 waiter.appended(byte_count)
-            if self._move_high_watermark():
-                self.wake_committed()
+            if self.advance_high_watermark():
+                waiters.wake_committed(self.rules.reads_nearest)
             return
         if self.flush_messages and log_end_offset - self.log.recovery_point >= self.flush_messages:
-            return  # who waits for it flushes first
+            return  # The task that waits for the records flushes them.
         self.set_high_watermark(log_end_offset)
-        if self._parked:
-            self.unpark()
-        if every:
-            for waiter in tuple(every):
+        if waiters.parked:
+            waiters.unpark()
+        if read_uncommitted:
+            for waiter in tuple(read_uncommitted):
                 waiter.appended(byte_count)
-        if committed:
+        if read_committed:
             producers = self.log.producers
-            for waiter in tuple(committed):
-                # Just now, or whoever waits had cleared it: more than this marker can be read.
+            for waiter in tuple(read_committed):
+                # A waiter's read clears `ended`, so a transaction has just ended. More than its marker is readable.
                 if producers.ended:
                     waiter.wake()
                 elif not producers.open:
                     waiter.appended(byte_count)
 
-    # as a follower
+    def note_refusal(self, header: BatchHeader | None, error: ApiError | OSError) -> None:
+        """Record that a client's batch was rejected, so that the producer's later in-flight batches get the same error."""
+        code = error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
+        if code.retriable and header is not None:
+            self._pipelines.refuse((self.topic_id, self.index), header, code, self.clock.monotonic_ms())
+
+    def _check_pipeline(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
+        """If an earlier batch of this producer was rejected and not retried yet, raise the same error.
+
+        Before the append, only unknown producers need the check, because the log accepts any sequence number from them.
+        """
+        if batch is None or not is_idempotent(batch):
+            return
+        producer = self.log.producers.entries.get(batch.producer_id)
+        if producer is not None and only_unknown:
+            return
+        last_sequence = None
+        if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
+            last_sequence = producer.batches[-1].last_sequence
+        key, now_ms = (self.topic_id, self.index), self.clock.monotonic_ms()
+        code = self._pipelines.refused(key, batch, last_sequence, now_ms)
+        if code is not None:
+            raise ApiError(code, "a batch that this producer has sent before was refused, and comes first")
+
+    def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, raises_epoch: bool) -> int:
+        """Append a transaction marker, even if no transaction is open, and return the offset after it.
+
+        See `append_as_leader` and `ProducerState.check_marker` for the errors.
+        """
+        if not self.is_leader:
+            raise self._not_leader_error()
+        self.log.producers.note_committed(self.high_watermark)
+        self.log.producers.check_marker(producer_id, producer_epoch, end.coordinator_epoch, raises_epoch)
+        batch = build_marker(end, producer_id, producer_epoch, self.clock.now_ms())
+        return self.append_as_leader(batch, AppendOrigin.COORDINATOR).last_offset + 1
 
     async def write_run(self, records: bytes | memoryview) -> BatchFile | None:
-        """Have a large run written beside the log, before it is appended."""
+        """Write large fetched records to a file of their own in a worker thread, for `append_as_follower`."""
         return await self._threads.run(self.log.write_run, records, self.log.log_end_offset)
 
     def append_as_follower(
@@ -206,93 +453,99 @@ class Partition(ReplicatedPartition):
         now_ms: int,
         file: BatchFile | None = None,
     ) -> None:
-        """What the leader sent for the end of this log, b"" for nothing new; its high watermark and log start. file: as
-        `write_run` gave it.
+        """Append the leader's batches unchanged, if any, and adopt its high watermark and log start offset.
 
-        Raises: ApiError for what cannot follow; OSError.
+        Raises:
+            ApiError: The batches do not continue this log.
+            OSError: The write failed.
         """
         log = self.log
         if records:
             try:
                 log.append_as_follower(records, now_ms, file)
             except OSError as error:
-                self.note_storage_failure(error)
+                self.faults.record_write_failure(error)
                 raise
-            if self.storage_failed:
-                self.note_storage_recovery()
-        upto = min(high_watermark, log.log_end_offset)
-        if upto > self.high_watermark:
-            self.set_high_watermark(upto)
-            log.producers.note_committed(upto)
-            self.wake_committed()
-        if leader_start > log.log_start_offset:  # last, since a full disk may refuse a part of it
+            if self.faults.write_failed:
+                self.faults.record_write_success()
+        committed = min(high_watermark, log.log_end_offset)
+        if committed > self.high_watermark:
+            self.set_high_watermark(committed)
+            log.producers.note_committed(committed)
+            self.waiters.wake_committed(self.rules.reads_nearest)
+        if (
+            leader_start > log.log_start_offset
+        ):  # This comes last, because it can fail halfway on a full disk.
             log.advance_start(min(leader_start, log.log_end_offset))
 
-    def begin_where(self, records: bytes | memoryview) -> bool:
-        """An empty log goes back to the beginning of the first batch in `records` if it was to begin within it; whether it
-        did.
+    # Reading.
 
-        DeleteRecords can end within a batch, which stays whole: the leader's log starts behind the batch's first records,
-        and there the new log was to begin. Raises: OSError. (Kafka: Partition.doAppendRecordsToFollowerOrFutureReplica)
-        """
+    @property
+    def log_start_offset(self) -> int:
+        return self.log.log_start_offset
+
+    @property
+    def log_end_offset(self) -> int:
+        return self.log.log_end_offset
+
+    @property
+    def last_stable_offset(self) -> int:
         log = self.log
-        if log.segments[0].size or len(records) < HEADER_SIZE:
-            return False
-        header = read_header(records)
-        if not header.base_offset < log.log_end_offset <= header.last_offset:
-            return False
-        log.restart_at(header.base_offset)
-        return True
+        return max(log.log_start_offset, log.producers.last_stable_offset(self.high_watermark))
 
-    def cut_to(self, agreed: EpochEnd) -> None:
-        """The leader's history parts from this one: up to there they may agree.
+    @property
+    def last_record(self) -> tuple[int, int]:
+        """The leader epoch of the last record, and the log end offset. Of two replicas, the greater one is more complete."""
+        end = self.log.log_end_offset
+        return self.log.epochs.epoch_of(end - 1), end
 
-        Raises: OSError; then the log takes nothing more until it was opened anew.
+    def epoch_end_offset(self, leader_epoch: int) -> EpochEnd:
+        """Return the greatest epoch up to `leader_epoch` and its end offset, or (-1, -1) if the log has none."""
+        return self.log.epochs.end_offset(leader_epoch, self.log.log_end_offset)
+
+    def readable_upto(self, isolation: int) -> int:
+        """Return the first offset that a reader with this isolation level may not read."""
+        if isolation == READ_UNCOMMITTED:
+            return self.high_watermark
+        return self.last_stable_offset if isolation == READ_COMMITTED else self.log.log_end_offset
+
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        isolation: int = READ_UNCOMMITTED,
+        min_one: bool = True,
+        last_fetched_epoch: int = NO_EPOCH,
+        at_once: int | None = None,
+    ) -> PartitionRead:
+        """Read complete batches from `offset`, as far as the isolation level allows. The caller checks the leadership.
+
+        Args:
+            min_one: Return the first batch even if it exceeds `max_bytes` (KIP-74).
+            max_in_memory: Above this many bytes, return a `FileSlice` instead of the data.
+
+        Raises:
+            ApiError: OFFSET_OUT_OF_RANGE.
+            OSError: The read failed.
         """
-        log = self.log
-        upto = common_end(self.epoch_end_offset(agreed.epoch), agreed)
-        upto = min(max(upto, log.log_start_offset), log.log_end_offset)
-        loses = upto < self.high_watermark  # the leader was elected although it has not everything
-        tell = logger.warning if loses else logger.info
-        (tell if upto < log.log_end_offset else logger.debug)(  # or only an epoch without records goes
-            "%s-%d: cut from offset %d to %d, where the leader of epoch %d has another history%s",
-            self.topic,
-            self.index,
-            log.log_end_offset,
-            upto,
-            self.leader_epoch,
-            ": records that were committed are lost" if loses else "",
-        )
-        log.truncate_to(upto)
-        self.set_high_watermark(self.high_watermark)
-
-    def fit(self, leader_start: int, leader_end: int) -> bool:
-        """The leader has nothing at this log's end: it ends earlier, or what follows here was deleted there meanwhile. False
-        if neither is so.
-
-        Raises: OSError. (Kafka: AbstractFetcherThread.fetchOffsetAndTruncate)
-        """
-        log = self.log
-        end = log.log_end_offset
-        if leader_end < end:
-            logger.warning(
-                "%s-%d: cut from offset %d to %d, where the leader ends",
-                self.topic,
-                self.index,
-                end,
-                leader_end,
-            )
-            log.truncate_to(leader_end)
-        elif leader_start > end:
-            logger.warning(
-                "%s-%d: ended at offset %d and begins anew at %d, since the leader has deleted what was before",
-                self.topic,
-                self.index,
-                end,
-                leader_start,
-            )
-            log.restart_at(leader_start)
-        else:
-            return False
-        self.set_high_watermark(self.high_watermark)
-        return True
+        log, high_watermark = self.log, self.high_watermark
+        if last_fetched_epoch != NO_EPOCH:
+            diverging = diverging_epoch(log, offset, last_fetched_epoch)
+            if diverging is not None:
+                return PartitionRead(b"", high_watermark, high_watermark, log.log_start_offset, diverging)
+        stable = self.last_stable_offset
+        upto = (high_watermark, stable, log.log_end_offset)[isolation]
+        if max_bytes <= 0 and not min_one:
+            upto = offset  # Only check that the offset is in range.
+        try:
+            records = log.read_or_point(offset, max_bytes, upto, min_one, at_once)
+            if records and not len(records) % HEADER_SIZE and isolation != READ_ALL:
+                records = skip_empty_batches(log, records, max_bytes, upto, min_one, at_once)
+            needs_aborted = isolation == READ_COMMITTED and records
+            aborted = aborted_transactions(log, offset, upto, records) if needs_aborted else ()
+        except OSError as error:
+            self.faults.record_read_failure(error, offset)
+            raise
+        if isinstance(records, FileSlice):
+            records.tell_failure = partial(self.faults.record_read_failure, offset=offset)
+        return PartitionRead(records, high_watermark, stable, log.log_start_offset, None, aborted)

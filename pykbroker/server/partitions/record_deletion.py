@@ -36,7 +36,7 @@ def delete_records(partition: Partition, before_offset: int) -> int:
         )
     if offset > partition.log_start_offset:
         partition.log.advance_start(offset)
-        partition.wake_fetches()
+        partition.waiters.wake_fetches()
     return partition.log_start_offset
 
 
@@ -48,7 +48,9 @@ async def wait_low_watermark(partition: Partition, offset: int, live: Callable[[
     """
     while True:
         partition.check_leader()
-        low = partition.low_watermark(live())
+        low = partition.log_start_offset
+        if partition.followers is not None:
+            low = partition.followers.low_watermark(low, live())
         if low >= offset:
             return low
-        await partition.park()
+        await partition.waiters.park()

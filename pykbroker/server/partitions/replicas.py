@@ -45,11 +45,12 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
+from pykbroker.server.partitions.offset_lookups import Searches
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
 from pykbroker.server.partitions.replica_logs import ReplicaLogs
-from pykbroker.server.partitions.replicated_partition import ReplicaRules
-from pykbroker.server.partitions.timestamp_searches import Searches
+from pykbroker.server.partitions.replica_rules import ReplicaRules
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ class Replicas:
         self._broker_id = broker_id
         self._image = image
         self.new_partition: Callable[..., Partition] = Partition  # or what else counts
-        self.leads_nothing = False  # of what others hold, too (own_orders.py)
+        self._keeps_resigned = False
         self._controller_epoch = 0  # of the latest orders
         self._topics: dict[str, Partitions] = {}
         self._by_id: dict[bytes, Partitions] = {}
@@ -195,10 +196,10 @@ class Replicas:
         return -1 if resting is None else resting.partition.leader_epoch
 
     def hear(self, topic: str, partition: PartitionImage) -> None:
-        """See `ReplicatedPartition.hear`."""
+        """See `leader_and_isr.apply_metadata`."""
         held = self._topics.get(topic, {}).get(partition.index)
         if held is not None:
-            held.hear(partition)
+            apply_metadata(held, partition)
 
     def __iter__(self) -> Iterator[Partition]:
         return chain.from_iterable(map(dict.values, self._topics.values()))
@@ -247,9 +248,20 @@ class Replicas:
             self._add(order)
 
     def _become(self, partition: Partition, image: PartitionImage) -> None:
-        partition.become(image)
-        if self.leads_nothing and partition.followers is not None:
+        apply_leader_and_isr(partition, image)
+        if self._keeps_resigned and partition.followers is not None:
             partition.give_up_leading()
+
+    def resign_all(self) -> None:
+        """Put every leader that has followers into `Role.RESIGNED`, now and until `allow_leading` is called."""
+        self._keeps_resigned = True
+        for partition in self:
+            if partition.followers is not None:
+                partition.give_up_leading()
+
+    def allow_leading(self) -> None:
+        """Let the controller's next requests reinstate the leaders that have resigned."""
+        self._keeps_resigned = False
 
     def _may_rest(self, order: HoldReplica) -> bool:
         """Whether nothing has to be done for a replica before somebody asks for it: its log was there at the start, or it is
@@ -305,7 +317,7 @@ class Replicas:
         self._by_id[topic_id] = partitions
         partitions[image.index] = partition
         self._become(partition, image)
-        partition.tell_failure = self._disk_failed
+        partition.faults.on_failure = partial(self._disk_failed, partition)
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.added(partition)
         self._follow_leader(partition)

@@ -3,7 +3,7 @@
 Theory of operation. When a broker's session with ZooKeeper ends, others are elected to lead what it led. It is told so by
 the controller, if that reaches it, and by ZooKeeper, as soon as it has a connection again. One that is cut off from all
 hears nothing. So it is in doubt as soon as its session may be over, by the timeout that the server has granted: from then on
-it acknowledges only what is committed (replicated_partition.py), and whoever was elected has that too.
+it acknowledges only what is committed (roles.py), and whoever was elected has that too.
 
 It leads on for as long as it takes while its followers fetch, for whoever follows it follows nobody else. A cluster outlives
 the loss of all of ZooKeeper so. When somebody who may have been elected fetches no longer, it stands down: it sends its
@@ -26,6 +26,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_ALL
+from pykbroker.server.partitions.roles import Role
 from zk.data import KeeperState
 from zk.store import Store
 
@@ -63,7 +64,7 @@ class DeposedLeader:
         """Followers whose fetches may wait for long are to ask again soon, so that it shows who is there."""
         for partition in self._led():
             partition.in_doubt = True
-            for waiter in tuple(partition.fetch_waiters[READ_ALL]):
+            for waiter in tuple(partition.waiters.fetches[READ_ALL]):
                 waiter.wake()
 
     async def run(self) -> None:
@@ -96,8 +97,8 @@ class DeposedLeader:
         since_ms = self._clock.monotonic_ms() - self._silence_ms
         left = {each for each in in_doubt if each.followers is not None and each.followers.is_left(since_ms)}
         # It may have been this process that stood still: then they are heard by the next look.
-        lost = [each for each in in_doubt if each in left and each in self._left and not each.stood_down]
-        found = [each for each in in_doubt if each.stood_down and each not in left]
+        lost = [each for each in in_doubt if each in left and each in self._left and each.is_leader]
+        found = [each for each in in_doubt if each.role is Role.SUSPENDED and each not in left]
         self._left = left
         for partition in lost:
             partition.stand_down()

@@ -196,7 +196,7 @@ class FailedLogDirs:
 
     async def _is_readable(self, partition: Partition) -> bool:
         """Whether the disk gives now what it has refused, if it has."""
-        offset = partition.unreadable_from
+        offset = partition.faults.unreadable_from
         if offset is not None:
             try:
                 records = partition.log.read_or_point(offset, READ_BYTES, partition.log_end_offset, at_once=0)
@@ -205,7 +205,7 @@ class FailedLogDirs:
                 return False
             except ApiError:
                 pass  # these records are not in the log any more
-            partition.unreadable_from = None
+            partition.faults.unreadable_from = None
             logger.warning("%s-%d can be read again", partition.topic, partition.index)
         return True
 

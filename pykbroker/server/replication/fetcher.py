@@ -41,6 +41,11 @@ from pykbroker.server.replication.fetch_session import (
     FetchPosition,
     FetchRules,
 )
+from pykbroker.server.replication.truncation import (
+    rewind_to_batch_start,
+    truncate_to_leader,
+    truncate_to_range,
+)
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchRequest, FetchResponse, PartitionData, ReplicaState
 
@@ -265,7 +270,7 @@ class Fetcher:
         try:
             start, end = await self._leader.bounds(partition)
             if self.partitions.get(key) is partition and partition.leader_epoch == epoch:
-                if not partition.fit(start, end):
+                if not truncate_to_range(partition, start, end):
                     raise ApiError(
                         ErrorCode.OFFSET_OUT_OF_RANGE, "its leader has that offset, and says otherwise"
                     )
@@ -275,7 +280,7 @@ class Fetcher:
 
     def _hold_up(self, key: TopicIdPartition, partition: Partition, error: Exception) -> None:
         if error is partition.log.failure:  # a cut has failed
-            partition.note_storage_failure(error)
+            partition.faults.record_write_failure(error)
         last = self._held_up.get(key)
         pause_ms = self._rules.backoff_ms
         if isinstance(error, ApiError) and error.code in NOT_HEARD_YET:
@@ -308,11 +313,11 @@ class Fetcher:
                 raise ApiError(ErrorCode(row.error_code))
             elif row.diverging_epoch is not None and row.diverging_epoch.end_offset >= 0:
                 agreed = EpochEnd(row.diverging_epoch.epoch, row.diverging_epoch.end_offset)
-                partition.cut_to(agreed)
+                truncate_to_leader(partition, agreed)
                 self._note_cut(partition.log)
             else:
                 records = row.records or b""
-                if partition.begin_where(records):
+                if rewind_to_batch_start(partition.log, records):
                     self._note_cut(partition.log)
                 now_ms = self._clock.now_ms()
                 partition.append_as_follower(records, row.high_watermark, row.log_start_offset, now_ms, file)

@@ -26,6 +26,8 @@ from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.replication.in_sync_replicas import IsrQuestion
 from pykbroker.errors import ApiError
 from pykbroker.program_log import get_logger
+from pykbroker.server.partitions.follower_tracking import drop_isr_proposal, propose_isr
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from zk.errors import ZkError
@@ -126,7 +128,7 @@ class IsrKeeper:
         live = frozenset(self._live())
         found = []
         for partition in partitions:
-            asked = partition.isr_question(live)
+            asked = propose_isr(partition, live)
             if asked is not None:
                 found.append(Question(partition, partition.leader_epoch, asked))
         return found
@@ -146,10 +148,10 @@ class IsrKeeper:
                 continue
             answer = answers.get(partition)
             if isinstance(answer, PartitionImage):
-                partition.become(answer)
+                apply_leader_and_isr(partition, answer)
                 self.caught_up(partition)  # others may have done so meanwhile
             elif answer in REFUSED:
-                partition.isr_refused()
+                drop_isr_proposal(partition)
                 self._next_look = min(self._next_look, trio.current_time() + REFUSED_S)
             elif answer in STALE:
                 # Where this broker has written the ISR itself, there may be another question.

@@ -16,8 +16,10 @@ from pykbroker.core.controller.broker_changes import with_states
 from pykbroker.core.controller.isr_changes import IsrChange
 from pykbroker.program_log import get_logger
 from pykbroker.server.controller.isr_in_znodes import LedPartition, ask_for_others, write_smaller
+from pykbroker.server.partitions.follower_tracking import forget_dead_follower, shrink_isr
+from pykbroker.server.partitions.leader_and_isr import apply_metadata
+from pykbroker.server.partitions.offset_lookups import EARLIEST_LOCAL, LATEST
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.partition_reads import EARLIEST_LOCAL, LATEST
 from pykbroker.server.peers import controller_requests
 from pykbroker.server.peers.log_requests import FETCH, offset_at_leader
 from pykbroker.server.peers.request_chain import RequestChain
@@ -160,7 +162,7 @@ class Replication:
                 self.fetchers.moved(broker_id)
         for gone in old.brokers.keys() - new.brokers.keys():
             for partition in self._broker.replicas:
-                partition.broker_died(gone)
+                forget_dead_follower(partition, gone)
 
     def _fetcher(self, leader_id: int) -> Fetcher | None:
         broker = self._broker
@@ -222,7 +224,7 @@ class Replication:
         led = {(each.topic, each.index): each for each in partitions if each.is_leader}
         wanted = [
             LedPartition(
-                *place, each.topic_id, each.leader_epoch, each.followers.partition_epoch, each.smaller_isr()
+                *place, each.topic_id, each.leader_epoch, each.followers.partition_epoch, shrink_isr(each)
             )
             for place, each in led.items()
             if each.followers is not None
@@ -231,13 +233,14 @@ class Replication:
         for place, state in states.items():
             partition = led[place]
             partition.in_doubt |= state.leader_epoch > partition.leader_epoch  # others lead it
-            partition.hear(state)
+            apply_metadata(partition, state)
         async with broker.controller.hold() as image:  # for clients that ask this broker who leads
             after = with_states(image, states)
             if after is not image:
                 broker.metadata.swap(after)
         # When records wait somewhere, whatever else is led here goes, too: clients are not to find out one by one.
-        if any(each.is_leader and each.awaits_followers() and each.is_cut_off() for each in partitions):
+        uncommitted = (each for each in partitions if each.high_watermark < each.log_end_offset)
+        if any(each.is_leader and each.is_cut_off() for each in uncommitted):
             cut_off = [
                 (each.topic, each.index) for each in broker.replicas if each.is_leader and each.is_cut_off()
             ]

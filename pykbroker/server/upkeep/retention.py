@@ -69,7 +69,7 @@ class Retention(NamedTuple):
                 log, partition.high_watermark, self.time.now_ms(), partition.is_leader
             )
             if found:
-                partition.wake_fetches()
+                partition.waiters.wake_fetches()
             for breach in found:
                 logger.info(
                     "%s: deleting segments %s due to %s; the log starts at offset %d",

@@ -116,7 +116,7 @@ class Upkeep:
                         next_ms = min(next_ms, now_ms + FLUSH_AGAIN_MS)
                 if flush_ms == NEVER or partition.log.failure is not None:
                     continue
-                due_ms = partition.flushed_ms + max(flush_ms, SHORTEST_PAUSE_MS)
+                due_ms = partition.flusher.last_flush_ms + max(flush_ms, SHORTEST_PAUSE_MS)
                 if due_ms <= now_ms:
                     await self._flush(partition)
                     due_ms = now_ms + max(flush_ms, SHORTEST_PAUSE_MS)

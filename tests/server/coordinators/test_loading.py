@@ -77,7 +77,7 @@ async def test_a_disk_that_cannot_be_read_is_told_of() -> None:
     partition.log.broken = OSError(errno.EIO, "Input/output error")
     with pytest.raises(OSError, match="Input/output"):
         await replay(partition, GroupMachine(GroupRules()))
-    assert partition.unreadable == [0]
+    assert partition.faults.unreadable_from == 0
 
 
 class CountingGroups(GroupMachine):

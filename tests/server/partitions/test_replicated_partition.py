@@ -12,9 +12,11 @@ import trio.testing
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
-from pykbroker.server.partitions.fetch_waiters import AWAKE_AT_ONCE, Awakening, FetchWaiter
+from pykbroker.server.partitions.fetch_waiters import AWAKE_AT_ONCE, UNPARKED_AT_ONCE, Awakening, FetchWaiter
+from pykbroker.server.partitions.follower_tracking import record_follower_fetch
+from pykbroker.server.partitions.leader_and_isr import apply_leader_and_isr, apply_metadata
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
-from pykbroker.server.partitions.stored_partition import UNPARKED_AT_ONCE
+from pykbroker.server.partitions.roles import Role
 from tests.server.coordinators.test_in_turns import watched
 from tests.server.data_path import CLIENT, DataPath, append, batch, code, topic, values
 from wire.errors import ErrorCode
@@ -33,11 +35,23 @@ def test_who_has_heard_of_a_later_epoch_does_not_lead_again_by_a_late_order(brok
     broker.have(topic("t", replicas=(0, 1), isr=(0, 1), leader_epoch=5))
     partition = broker.partition()
     partition.in_doubt = True
-    partition.hear(PartitionImage(0, 1, 6, (1,), (0, 1)))
-    partition.become(PartitionImage(0, 0, 5, (0,), (0, 1)))
+    apply_metadata(partition, PartitionImage(0, 1, 6, (1,), (0, 1)))
+    apply_leader_and_isr(partition, PartitionImage(0, 0, 5, (0,), (0, 1)))
     assert not partition.is_leader
-    partition.become(PartitionImage(0, 0, 7, (0, 1), (0, 1)))
+    apply_leader_and_isr(partition, PartitionImage(0, 0, 7, (0, 1), (0, 1)))
     assert partition.is_leader
+
+
+def test_resigned_leader_is_reinstated_in_the_same_epoch_only_when_allowed(broker: DataPath) -> None:
+    broker.have(topic("t", replicas=(0, 1), leader_epoch=5), topic("alone"))
+    partition, alone = broker.partition(), broker.partition("alone")
+    broker.replicas.resign_all()
+    broker.change("t", partition_epoch=1)
+    assert (partition.role, alone.role) == (Role.RESIGNED, Role.LEADER)
+    broker.replicas.allow_leading()
+    assert partition.role is Role.RESIGNED
+    broker.change("t", partition_epoch=2)
+    assert partition.role is Role.LEADER
 
 
 def test_new_leader_epoch_stands_in_the_log_before_its_first_record(broker: DataPath) -> None:
@@ -104,12 +118,12 @@ async def test_very_many_that_wait_for_one_high_watermark_go_on_some_at_a_time(b
                 nursery.start_soon(wait, 2)
         await trio.testing.wait_all_tasks_blocked()
         with watched(lambda: told) as witness:
-            partition.follower_fetches(1, 1, 0, 1)
+            record_follower_fetch(partition, 1, 1, 0, 1)
             await trio.testing.wait_all_tasks_blocked()
         assert told == count
         assert witness.most <= UNPARKED_AT_ONCE
         append(partition)
-        partition.follower_fetches(1, 2, 0, 1)
+        record_follower_fetch(partition, 1, 2, 0, 1)
         await trio.testing.wait_all_tasks_blocked()
         assert told == count + -(-count // 3)
 
@@ -174,7 +188,7 @@ async def test_fetch_waiter_wakes_at_its_bytes_and_not_before(broker: DataPath, 
     append(two)
     await waiter.wait()
     waiter.close()
-    assert not any(one.fetch_waiters + two.fetch_waiters)
+    assert not any(one.waiters.fetches + two.waiters.fetches)
 
 
 async def test_deleting_a_topic_wakes_who_waits_for_it(broker: DataPath, autojump_clock: Any) -> None:
@@ -193,10 +207,10 @@ def test_the_high_watermark_follows_the_followers_fetches(broker: DataPath) -> N
         append(partition, b"v")
     assert partition.read(0, 1000).records == b""
     assert len(values(partition.read(0, 1000, READ_ALL).records)) == 3, "followers read what is not committed"
-    partition.follower_fetches(1, 3, 0, 9)
-    partition.follower_fetches(2, 2, 0, 9)
+    record_follower_fetch(partition, 1, 3, 0, 9)
+    record_follower_fetch(partition, 2, 2, 0, 9)
     assert partition.high_watermark == 2
-    assert code(partition.follower_fetches, 5, 3, 0, 9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert code(record_follower_fetch, partition, 5, 3, 0, 9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 async def test_waits_end_with_the_offset_that_bounds_them(broker: DataPath, autojump_clock: Any) -> None:
@@ -218,7 +232,7 @@ async def test_waits_end_with_the_offset_that_bounds_them(broker: DataPath, auto
         append(partition, b"v")
         await trio.testing.wait_all_tasks_blocked()
         assert woken == [READ_ALL]
-        partition.follower_fetches(1, 1, 0, 9)
+        record_follower_fetch(partition, 1, 1, 0, 9)
     assert sorted(woken) == [READ_UNCOMMITTED, READ_COMMITTED, READ_ALL]
 
 
@@ -231,11 +245,11 @@ def test_an_open_transaction_bounds_the_last_stable_offset(broker: DataPath) -> 
     )
     partition.append_as_leader(of_a_transaction, AppendOrigin.COORDINATOR)
     append(partition, b"after")
-    partition.follower_fetches(1, 3, 0, 9)
+    record_follower_fetch(partition, 1, 3, 0, 9)
     assert (partition.high_watermark, partition.last_stable_offset) == (3, 1)
     partition.append_as_leader(build_marker(EndMarker(True, 0), 7, 0, 0), AppendOrigin.COORDINATOR)
     assert partition.last_stable_offset == 1, "its marker is not committed yet"
-    partition.follower_fetches(1, 4, 0, 9)
+    record_follower_fetch(partition, 1, 4, 0, 9)
     assert partition.last_stable_offset == 4
 
 

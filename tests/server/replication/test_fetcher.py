@@ -27,16 +27,16 @@ TOPIC_ID = bytes(range(16))
 ROWS = {
     "append_as_follower": PartitionData(records=b"batch"),
     "write_run": PartitionData(records=bytes(LARGE)),
-    "cut_to": PartitionData(diverging_epoch=EpochEndOffset(epoch=1, end_offset=0)),
-    "fit": PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE),
+    "truncate_to_leader": PartitionData(diverging_epoch=EpochEndOffset(epoch=1, end_offset=0)),
+    "truncate_to_range": PartitionData(error_code=ErrorCode.OFFSET_OUT_OF_RANGE),
 }
-"""The method of the partition that each kind of response leads to."""
+"""The operation that each kind of response leads to."""
 
 
 @pytest.mark.parametrize("has_new_epoch", [False, True])
 @pytest.mark.parametrize("method", ROWS)
 async def test_response_from_a_former_leader_epoch_is_dropped(
-    autojump_clock: object, method: str, has_new_epoch: bool
+    autojump_clock: object, monkeypatch: pytest.MonkeyPatch, method: str, has_new_epoch: bool
 ) -> None:
     partition = MagicMock(
         topic_id=TOPIC_ID,
@@ -47,6 +47,8 @@ async def test_response_from_a_former_leader_epoch_is_dropped(
         write_run=AsyncMock(),
     )
     partition.log = Mock(log_end_offset=5, log_start_offset=0, epochs=Mock(latest=1))
+    for function in ("truncate_to_leader", "truncate_to_range", "rewind_to_batch_start"):
+        monkeypatch.setattr(f"{Fetcher.__module__}.{function}", getattr(partition, function))
     responses = [
         FetchResponse(responses=[FetchableTopicResponse(topic_id=TOPIC_ID, partitions=[ROWS[method]])])
     ]

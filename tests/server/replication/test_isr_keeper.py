@@ -12,6 +12,12 @@ import trio.testing
 
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
+from pykbroker.server.partitions.follower_tracking import (
+    drop_isr_proposal,
+    forget_dead_follower,
+    propose_isr,
+    record_follower_fetch,
+)
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.isr_keeper import Answer, IsrKeeper, Question
 from tests.clocks import TrioClock
@@ -51,7 +57,7 @@ async def test_a_follower_that_has_caught_up_comes_in_after_any_trouble(
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keeper.run)
-            assert partition.follower_fetches(1, 0, 0, 9)
+            assert record_follower_fetch(partition, 1, 0, 0, 9)
             keeper.caught_up(partition)
             await done.wait()
             await trio.testing.wait_all_tasks_blocked()
@@ -82,7 +88,7 @@ async def test_a_leader_that_stands_down_meanwhile_asks_again(tmp_path: Path, au
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keeper.run)
-            assert partition.follower_fetches(1, 0, 0, 9)
+            assert record_follower_fetch(partition, 1, 0, 0, 9)
             keeper.caught_up(partition)
             await done.wait()
             nursery.cancel_scope.cancel()
@@ -112,8 +118,8 @@ async def test_a_change_that_may_have_been_written_counts_until_that_is_known(
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keeper.run)
-            assert partition.follower_fetches(1, 0, 0, 9)
-            assert other.follower_fetches(1, 0, 0, 9)
+            assert record_follower_fetch(partition, 1, 0, 0, 9)
+            assert record_follower_fetch(other, 1, 0, 0, 9)
             keeper.caught_up(partition)
             await enough.wait()
             partition.append_as_leader(batch(b"v"), AppendOrigin.CLIENT, required_acks=-1)
@@ -158,14 +164,14 @@ async def test_records_are_committed_when_who_was_waited_for_is_gone(tmp_path: P
     broker = DataPath(tmp_path)
     broker.have(topic("t", replicas=(0, 1), isr=(0,)))
     partition = broker.partition()
-    assert partition.follower_fetches(1, 0, 0, 9)
+    assert record_follower_fetch(partition, 1, 0, 0, 9)
     if cause == "refused":
-        assert partition.isr_question((0, 1)) is not None
+        assert propose_isr(partition, (0, 1)) is not None
     partition.append_as_leader(batch(b"v"), AppendOrigin.CLIENT, required_acks=-1)
     assert partition.high_watermark == 0
-    partition.broker_died(1)
+    forget_dead_follower(partition, 1)
     if cause == "refused":
         assert partition.high_watermark == 0
-        partition.isr_refused()
+        drop_isr_proposal(partition)
     assert partition.high_watermark == 1
     broker.log_dirs.abandon()

@@ -31,7 +31,7 @@ BUGS = (
         "A consumer gets records up to the log end.",
         (
             Edit(
-                "pykbroker/server/partitions/partition_reads.py",
+                "pykbroker/server/partitions/partition.py",
                 "upto = (high_watermark, stable, log.log_end_offset)[isolation]",
                 "upto = (log.log_end_offset, stable, log.log_end_offset)[isolation]",
             ),
@@ -43,10 +43,10 @@ BUGS = (
         "A fetch moves the high watermark although the follower's log has parted from the leader's.",
         (
             Edit(
-                "pykbroker/server/partitions/replicated_partition.py",
+                "pykbroker/server/partitions/follower_tracking.py",
                 (
-                    "        if last_fetched_epoch != NO_EPOCH and self.diverging(offset, last_fetched_epoch) is not None:\n"
-                    "            return False\n"
+                    "    if last_fetched_epoch != NO_EPOCH and diverging_epoch(partition.log, offset, last_fetched_epoch):\n"
+                    "        return False\n"
                 ),
                 "",
             ),

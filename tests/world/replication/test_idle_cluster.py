@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
+from pykbroker.api.handlers import fetch
+from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
 from tests.world.cluster import Cluster
 from tests.world.in_memory import on_cluster
@@ -15,13 +17,12 @@ async def test_an_idle_cluster_does_little(cluster: Cluster, monkeypatch: pytest
     await cluster.create("t", 10)
     await trio.sleep(20)
     fetches = 0
-    hear = Partition.follower_fetches
 
     def counted(partition: Partition, *told: int) -> bool:
         nonlocal fetches
         fetches += partition.topic == "t"
-        return hear(partition, *told)
+        return record_follower_fetch(partition, *told)
 
-    monkeypatch.setattr(Partition, "follower_fetches", counted)
+    monkeypatch.setattr(fetch, "record_follower_fetch", counted)
     await trio.sleep(60)
     assert fetches <= 2 * 10 * 13  # both followers, each 5 s

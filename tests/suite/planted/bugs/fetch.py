@@ -27,8 +27,8 @@ BUGS = (
         edits=(
             Edit(
                 WAITERS,
-                "for partition in partitions:\n            partition.fetch_waiters[isolation][self]",
-                "for partition in partitions[:1]:\n            partition.fetch_waiters[isolation][self]",
+                "for partition in partitions:\n            partition.waiters.fetches[isolation][self]",
+                "for partition in partitions[:1]:\n            partition.waiters.fetches[isolation][self]",
             ),
         ),
     ),

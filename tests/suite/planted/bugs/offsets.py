@@ -6,7 +6,7 @@ from tests.suite.planted.bug import Bug, Edit
 
 BY_TIME = "pykbroker/log/timestamp_search.py"
 EPOCHS = "pykbroker/log/epochs.py"
-READING = "pykbroker/server/partitions/partition_reads.py"
+READING = "pykbroker/server/partitions/offset_lookups.py"
 
 BUGS = (
     Bug(
@@ -48,8 +48,8 @@ BUGS = (
         edits=(
             Edit(
                 READING,
-                "self.readable_upto(isolation), self.leader_epoch)",
-                "self.readable_upto(isolation), NO_EPOCH)",
+                "partition.readable_upto(isolation), partition.leader_epoch)",
+                "partition.readable_upto(isolation), NO_EPOCH)",
             ),
         ),
     ),
@@ -89,8 +89,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/record_deletion.py",
-                "partition.wake_fetches()\n    return partition.log_start_offset",
-                "partition.wake_fetches()\n    return offset",
+                "partition.waiters.wake_fetches()\n    return partition.log_start_offset",
+                "partition.waiters.wake_fetches()\n    return offset",
             ),
         ),
     ),

@@ -8,7 +8,7 @@ MACHINE = "pykbroker/core/transactions/machine.py"
 FENCING = "pykbroker/core/transactions/fencing.py"
 LOG = "pykbroker/log/log.py"
 OFFSETS = "pykbroker/core/groups/offsets.py"
-READING = "pykbroker/server/partitions/partition_reads.py"
+READING = "pykbroker/server/partitions/partition.py"
 ADMISSION = "pykbroker/api/transactional_produce.py"
 PRODUCERS = "pykbroker/log/producers.py"
 

@@ -1,0 +1,65 @@
+"""The read and write failures of one partition's log.
+
+A failure is logged once, because producers and consumers retry and would repeat it. failed_log_dirs.py decides whether the
+replica goes offline.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pykbroker.program_log import get_logger
+
+logger = get_logger(__name__)
+
+MAX_LOGGED_READ_ERRORS = 10
+
+
+class DiskFaults:
+    """Logs a partition's disk failures and reports them to `on_failure`.
+
+    Attributes:
+        write_failed: A write or flush has failed, and no append has succeeded since.
+        unreadable_from: The offset of a read that the disk failed, until that read succeeds.
+    """
+
+    __slots__ = ("_closed", "_name", "_read_errors", "on_failure", "unreadable_from", "write_failed")
+
+    def __init__(self, topic: str, index: int) -> None:
+        self._name = f"{topic}-{index}"
+        self._closed = False
+        self._read_errors: tuple[str, ...] = ()
+        self.write_failed = False
+        self.unreadable_from: int | None = None
+        self.on_failure: Callable[[OSError], object] | None = None
+
+    def close(self) -> None:
+        """Stop reporting failures. They are expected once the log's files have been deleted."""
+        self._closed, self.on_failure = True, None
+
+    def record_write_failure(self, error: OSError) -> None:
+        if not self.write_failed and not self._closed:
+            self.write_failed = True
+            logger.error("%s cannot be written: %s", self._name, error)
+        self._report(error)
+
+    def record_write_success(self) -> None:
+        self.write_failed = False
+        logger.warning("%s can be written again", self._name)
+
+    def record_read_failure(self, error: OSError, offset: int) -> None:
+        """Record a failed read that began at `offset`.
+
+        An error with a file name means corrupt data, which every replica may have, so it is not reported as a disk failure.
+        """
+        text = str(error)
+        if text not in self._read_errors and len(self._read_errors) < MAX_LOGGED_READ_ERRORS:
+            self._read_errors = (*self._read_errors, text)
+            logger.error("%s cannot be read: %s", self._name, error)
+        if error.filename is None:
+            self.unreadable_from = offset
+            self._report(error)
+
+    def _report(self, error: OSError) -> None:
+        if self.on_failure is not None:
+            self.on_failure(error)

@@ -1,0 +1,78 @@
+"""A leader's handling of follower fetches and ISR changes. core/replication/in_sync_replicas.py makes the decisions.
+
+Kafka counterparts: Partition.updateFollowerFetchState, maybeExpandIsr, maybeShrinkIsr.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pykbroker.core.replication.in_sync_replicas import IsrQuestion
+from pykbroker.errors import ApiError
+from pykbroker.log.epochs import NO_EPOCH
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.partition_reads import diverging_epoch
+from wire.errors import ErrorCode
+
+
+def record_follower_fetch(
+    partition: Partition,
+    broker_id: int,
+    offset: int,
+    log_start_offset: int,
+    broker_epoch: int,
+    last_fetched_epoch: int = NO_EPOCH,
+) -> bool:
+    """Record that a follower has all records before `offset`, and return whether it may now join the ISR.
+
+    The fetch does not count if the follower's log diverges from this one.
+
+    Raises:
+        ApiError: UNKNOWN_TOPIC_OR_PARTITION if that broker has no replica, or OFFSET_OUT_OF_RANGE.
+    """
+    if last_fetched_epoch != NO_EPOCH and diverging_epoch(partition.log, offset, last_fetched_epoch):
+        return False
+    followers, log_end_offset = partition.followers, partition.log.log_end_offset
+    previous_start = -1 if followers is None else followers.log_start_of(broker_id)
+    if followers is None or not followers.fetched(
+        broker_id, offset, log_start_offset, broker_epoch, log_end_offset, partition.clock.monotonic_ms()
+    ):
+        raise ApiError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"broker {broker_id} has no replica of {partition}"
+        )
+    if partition.advance_high_watermark():
+        partition.waiters.wake_committed(partition.rules.reads_nearest)
+    elif log_start_offset > previous_start:
+        partition.waiters.unpark()
+    return broker_id not in partition.isr and offset >= partition.high_watermark
+
+
+def propose_isr(partition: Partition, live: Iterable[int]) -> IsrQuestion | None:
+    """Return the ISR change to request from the controller, if any. Only `live` brokers may join."""
+    if partition.followers is None or not partition.is_leader:
+        return None
+    log_end = partition.log.log_end_offset
+    return partition.followers.question(
+        partition.high_watermark, log_end, partition.clock.monotonic_ms(), live
+    )
+
+
+def drop_isr_proposal(partition: Partition) -> None:
+    """Drop the pending ISR change, which the controller has definitely rejected."""
+    if partition.followers is not None:
+        partition.followers.refused()
+        partition.recheck_high_watermark()
+
+
+def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
+    """See `LeaderState.shrink_isr`."""
+    if partition.followers is None:
+        return None
+    return partition.followers.smaller_isr(partition.log.log_end_offset, partition.clock.monotonic_ms())
+
+
+def forget_dead_follower(partition: Partition, broker_id: int) -> None:
+    """Stop waiting for that broker's replica, unless it is in the ISR."""
+    if partition.followers is not None:
+        partition.followers.broker_died(broker_id)
+        partition.recheck_high_watermark()

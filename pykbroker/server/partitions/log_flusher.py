@@ -1,0 +1,76 @@
+"""Group commit: flushes of one partition's log, shared by all tasks that wait for them.
+
+By default an append only hands its data to the operating system, and durability comes from replication. If `flush.messages`
+or `flush.ms` is set, the log is flushed in a worker thread. A log has one flush at a time, so all tasks that arrive during a
+flush share the next one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import trio
+
+from pykbroker.log.log import Log
+from pykbroker.machine.clock import Clock
+from pykbroker.machine.threads import Threads
+from pykbroker.server.partitions.disk_faults import DiskFaults
+from pykbroker.server.partitions.fetch_waiters import PartitionWaiters
+
+
+class LogFlusher:
+    """Runs the flushes of one partition. `permits` limits the concurrent flushes of the whole broker."""
+
+    __slots__ = ("_clock", "_faults", "_permits", "_threads", "_waiters", "is_flushing", "last_flush_ms")
+
+    def __init__(
+        self,
+        waiters: PartitionWaiters,
+        faults: DiskFaults,
+        clock: Clock,
+        threads: Threads,
+        permits: trio.Semaphore,
+    ) -> None:
+        self._waiters = waiters
+        self._faults = faults
+        self._clock = clock
+        self._threads = threads
+        self._permits = permits
+        self.is_flushing = False
+        self.last_flush_ms = clock.monotonic_ms()
+
+    async def flush(self, current_log: Callable[[], Log]) -> None:
+        """Flush everything that has been appended so far, or raise OSError.
+
+        The log is looked up after the wait for a turn, because a log directory move may replace it in the meantime.
+        """
+        while self.is_flushing:
+            await self._waiters.park()
+        self.is_flushing = True
+        try:
+            if self._permits.value:
+                self._permits.acquire_nowait()  # This saves one iteration of the event loop per flush.
+            else:
+                await self._permits.acquire()
+            await self._flush_and_release(current_log())
+        finally:
+            self.is_flushing = False
+            self._waiters.unpark()
+
+    async def _flush_and_release(self, log: Log) -> None:
+        self.last_flush_ms = self._clock.monotonic_ms()
+        target, flushed = log.log_end_offset, -1
+        try:
+            while flushed < target and (job := log.begin_flush()) is not None:
+                try:
+                    # The job has taken over the log's pending work, which a cancellation would lose.
+                    with trio.CancelScope(shield=True):
+                        await self._threads.run(job.run)
+                finally:
+                    log.end_flush(job)
+                flushed = job.upto
+        except OSError as error:
+            self._faults.record_write_failure(error)
+            raise
+        finally:
+            self._permits.release()
