@@ -221,12 +221,13 @@ def _same(one: Any, other: Any) -> bool:
 class Group(_Class):
     """A struct: a name and fields. Calling it makes an instance, and a type checker takes it for the class."""
 
-    __slots__ = ("__weakref__", "_cls", "_default", "fields", "name")
+    __slots__ = ("__weakref__", "_candidates", "_cls", "_default", "fields", "name")
 
     def __init__(self, name: str, fields: Iterable[Field]) -> None:
         self.name = name
         self.fields = tuple(fields)
         self._cls: Any = None
+        self._candidates: list[Any] = []
         self._default: Any = None
 
     if not TYPE_CHECKING:  # which reads the fields in the stubs
@@ -249,7 +250,9 @@ class Group(_Class):
     def cls(self: _Same) -> _Same:
         """The class behind it, made at first use: for hot paths."""
         if self._cls is None:
-            self._cls = _make_class(self)
+            # Callers compare classes by identity, so threads that race here must agree: the first class wins.
+            self._candidates.append(_make_class(self))
+            self._cls = self._candidates[0]
         return self._cls  # type: ignore[no-any-return]
 
     @property
