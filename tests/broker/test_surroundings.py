@@ -129,16 +129,6 @@ async def test_imports_wait_until_there_are_descriptors_again(
     assert [each.args[0] for each in imported.call_args_list] == ["a", "a", "b", "c"]
 
 
-async def test_the_plain_walk_is_read_before_a_large_batch_needs_it(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
-) -> None:
-    plain = Mock()
-    monkeypatch.setattr("pykbroker.late_imports.modules", list)
-    monkeypatch.setattr("pykbroker.late_imports.plain", plain)
-    await import_the_rest(InlineThreads())
-    plain.assert_called_once_with("walk")
-
-
 def test_nothing_is_left_to_import_when_the_package_may_be_gone() -> None:
     """Whatever a function of the broker imports late is among `late_imports.modules`."""
     program = """

@@ -1,7 +1,7 @@
 """Produce: append one batch to each partition, and respond when the batches are as durable as `acks` requires.
 
     acks=1    respond after the write; but while another broker may have been elected leader, first wait until
-              this broker's leadership is confirmed or the batch is committed (replicated_partition.py)
+              this broker's leadership is confirmed or the batch is committed (server/partitions/roles.py)
     acks=-1   respond when the high watermark has passed the batch, or after timeout_ms
     acks=0    send no response; if an append fails, close the connection so that the producer notices
 
