@@ -96,10 +96,12 @@ def open_console(address: str | None, broker: Broker, further: FurtherBrokers | 
         clusters = Clusters(broker.bootstrap_servers)
         return Answers(clusters, broker.requests, may_write=True, further=further, schemas=schemas)
 
+    # The console shows what authenticated clients have sent, so it then requires a token.
+    entrance = partial(Entrance, has_secrets=any(each.protocol != "PLAINTEXT" for each in broker.listeners))
     if address is not None:
         host, port = address_of(address, host=HOST)
-        return Entrance(create_backend, port, host or HOST).url
+        return entrance(create_backend, port, host or HOST).url
     try:
-        return Entrance(create_backend, PORT).url
+        return entrance(create_backend, PORT).url
     except StartError:
-        return Entrance(create_backend, 0).url
+        return entrance(create_backend, 0).url

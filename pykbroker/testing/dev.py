@@ -76,6 +76,9 @@ def settings_of(plan: DevPlan) -> dict[str, str]:
         from pykbroker.registry.settings import reject_security_variables
 
         reject_security_variables(environ, "pykbroker dev")
+        if listeners_of(BrokerConfig(settings))[0].protocol != "PLAINTEXT":
+            fix = "--schema-registry needs the first listener to be PLAINTEXT; reorder them, or use `pykbroker serve`"
+            raise ConfigError("listeners", settings["listeners"], fix)
     if (
         plan.port is not None and "listeners" in settings
     ):  # the listeners keep their names, and so their security

@@ -6,10 +6,13 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from pykbroker.cli.dev import open_console
 from pykbroker.errors import ConfigError
+from pykbroker.testing import Broker
 from pykbroker.testing.dev import DevPlan, settings_of
 
 SEVERAL = {
@@ -52,6 +55,23 @@ def test_port_option_keeps_the_security_of_the_listeners(tmp_path: Path) -> None
         "listeners": "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://localhost:9094",
         "num.partitions": "3",
     }
+
+
+def test_registry_is_rejected_if_it_cannot_authenticate() -> None:
+    with pytest.raises(ConfigError, match="--schema-registry needs the first listener to be PLAINTEXT"):
+        settings_of(DevPlan(0, None, ["listeners=SASL_PLAINTEXT://:0"], schema_registry="0"))
+
+
+@pytest.mark.parametrize("sasl", [None, "PLAIN"])
+def test_console_of_a_secured_broker_requires_a_token(
+    sasl: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def entrance(*_: object, has_secrets: bool) -> SimpleNamespace:
+        return SimpleNamespace(url="with token" if has_secrets else "open")
+
+    monkeypatch.setattr("pykbroker.cli.web_console.entrance.Entrance", entrance)
+    with Broker(sasl=sasl) as broker:
+        assert open_console("0", broker, None) == ("with token" if sasl else "open")
 
 
 def test_ready_line_names_all_listeners() -> None:

@@ -96,12 +96,12 @@ def test_settings_come_from_config_env_file_and_set(tmp_path: Path) -> None:
 def test_listeners_keep_their_security_and_bind_to_loopback() -> None:
     settings = {
         "listeners": "SASL_SSL://0.0.0.0:9093,PLAINTEXT://:9092",
-        "advertised.listeners": "SASL_SSL://example.org:1",
+        "advertised.listeners": "SASL_SSL://example.org:1,PLAINTEXT://localhost:2",
     }
     first, second = spec_of_options(settings, 2, 7000).clusters[0].brokers
     assert first.settings["listeners"] == "SASL_SSL://127.0.0.1:7000,PLAINTEXT://127.0.0.1:9092"
     assert [each.port for each in listeners_of(BrokerConfig(second.settings))] == [7001, 0]
-    assert second.settings["advertised.listeners"] == "SASL_SSL://localhost:0,PLAINTEXT://127.0.0.1:0"
+    assert second.settings["advertised.listeners"] == "SASL_SSL://localhost:0,PLAINTEXT://localhost:0"
 
 
 def test_missing_command_exits_like_a_shell() -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.config.loading import listeners_of
+from pykbroker.config.loading import advertised_of, listeners_of
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.testing.broker import HOST
 from pykbroker.text.addresses import HIGHEST_PORT
@@ -161,6 +161,9 @@ def spec_of_options(settings: Mapping[str, str], count: int, port: int | None) -
         raise ConfigError("--port", port, f"{count} brokers would need ports above {HIGHEST_PORT}")
     # A certificate for tests is usually issued for "localhost".
     hosts = {each.name: "localhost" for each in listeners if each.protocol.endswith("SSL")}
+    hosts |= {
+        each.name: each.host for each in advertised_of(config) or () if each.host in (HOST, "localhost")
+    }
     defaults = {}
     if count > 1:
         defaults = dict.fromkeys(
