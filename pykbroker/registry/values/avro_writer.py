@@ -260,10 +260,7 @@ class AvroWriter:
         is_readable = self._form is JsonForm.READABLE
         decimal = decimal_type(kind) if is_readable else None
         if is_readable and is_base64(value):
-            data = a2b_base64(value["base64"], strict_mode=True)
-            if decimal is not None and (text := format_decimal(decimal, data)) is not None:
-                parse_decimal(decimal, text)  # checks the precision
-            return data
+            return within_precision(kind, a2b_base64(value["base64"], strict_mode=True))
         if decimal is not None and shape_of_value(value) in ("number", "string"):
             unscaled = parse_decimal(decimal, value)
             size = (unscaled if unscaled >= 0 else ~unscaled).bit_length() // 8 + 1
@@ -277,12 +274,21 @@ class AvroWriter:
             return UUID(value).bytes
         encoding = "utf-8" if is_readable or kind.kind == "string" else "latin-1"
         try:
-            return value.encode(encoding)
+            data = value.encode(encoding)
         except UnicodeEncodeError as error:
             raise ValueError(f"{error.object[error.start]!a} cannot be encoded in {encoding}") from None
+        return within_precision(kind, data) if self._form is JsonForm.DEFAULT else data
 
 
 STRING = AvroType("string")
+
+
+def within_precision(kind: AvroType, data: bytes) -> bytes:
+    """Return the bytes. Raises: ValueError if they are a decimal with more digits than its type allows."""
+    decimal = decimal_type(kind)
+    if decimal is not None and (text := format_decimal(decimal, data)) is not None:
+        parse_decimal(decimal, text)
+    return data
 
 
 def check_field_names(record: Record, value: dict[str, Json]) -> None:

@@ -215,6 +215,12 @@ def test_bytes_inside_a_default_are_latin_1() -> None:
     assert written(kind({"type": "record", "name": "A", "fields": [field]}), {}) == b"\x02\0\x02\xff\0"
 
 
+def test_default_that_exceeds_the_precision_is_rejected() -> None:
+    field = {"name": "a", "type": logical("bytes", "decimal", precision=1), "default": "a"}
+    with pytest.raises(ValueError, match=r"its default .* more than 1 digits"):
+        written(kind({"type": "record", "name": "A", "fields": [field]}), {})
+
+
 def test_avro_json_requires_wrapped_unions() -> None:
     union = kind(["null", "bytes"])
     assert AvroWriter(JsonForm.AVRO_JSON).encode(union, {"bytes": "\u00ff"}) == b"\x02\x02\xff"
