@@ -477,7 +477,7 @@ def test_what_keeps_every_group_from_working_is_told_once(caplog: pytest.LogCapt
             consumer.poll(0.1)
         consumer.close()
     told = [
-        record.getMessage() for record in caplog.records if "no consumer group works" in record.getMessage()
+        record.getMessage() for record in caplog.records if "groups are unavailable" in record.getMessage()
     ]
     assert len(told) == 1
     assert "offsets.topic.replication.factor" in told[0]

@@ -1,9 +1,11 @@
-"""Which brokers hold which partition, as Kafka spreads them (AdminUtils.assignReplicasToBrokers).
+"""The assignment of replicas to brokers.
 
-First replicas go round the brokers, from a start that the caller draws at random, so that leaders spread also over topics
-with few partitions. The other replicas follow at a shift that grows by one each time that the round is complete, so that
-the load of a dead broker falls on all others. With racks the round alternates between them, and a rack gets a second
-replica only when every rack has one.
+First replicas are assigned round-robin from a random start, so that leaders are spread even across topics with few
+partitions. The other replicas follow at a shift that grows by one after each round, so that the load of a failed broker
+falls on all others. With racks, the order alternates between them, and a rack gets a second replica only when every
+rack has one.
+
+Kafka counterpart: AdminUtils.assignReplicasToBrokers.
 """
 
 from __future__ import annotations
@@ -26,30 +28,33 @@ def assign_replicas(
     first_partition: int = 0,
     cordoned: int = 0,
 ) -> list[Replicas]:
-    """Replicas of `partitions` partitions, numbered from first_partition on.
+    """Return the replicas of `partitions` partitions, numbered from `first_partition`.
 
-    brokers: rack (or None) by id of each live broker that takes some. start, shift: drawn from range(len(brokers)).
-    cordoned: live brokers that take none.
+    Args:
+        brokers: The rack, or None, of each live broker that accepts new partitions.
+        start, shift: Random numbers below `len(brokers)`.
+        cordoned: The number of live brokers that accept no new partitions, for the error message.
 
-    Raises: INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR.
+    Raises:
+        ApiError: INVALID_PARTITIONS or INVALID_REPLICATION_FACTOR.
     """
     if partitions <= 0:
         raise ApiError(ErrorCode.INVALID_PARTITIONS, "Number of partitions must be larger than 0.")
     if replication_factor <= 0:
         raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, "Replication factor must be larger than 0.")
     if replication_factor > len(brokers):
-        there = f"only {len(brokers)} broker(s) are registered. Ask for at most that many replicas, or -1 for the default."
+        reason = f"only {len(brokers)} broker(s) are registered. Ask for at most that many replicas, or -1 for the default."
         if cordoned:
-            there = f"only {len(brokers)} broker(s) take new partitions, and {cordoned} are cordoned (cordoned.log.dirs)."
+            reason = f"only {len(brokers)} broker(s) take new partitions, and {cordoned} are cordoned (cordoned.log.dirs)."
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"Unable to replicate the partition {replication_factor} time(s): {there}",
+            f"Unable to replicate the partition {replication_factor} time(s): {reason}",
         )
     racks = {rack for rack in brokers.values() if rack is not None}
     if racks and None not in brokers.values():
         order = rack_alternated(brokers)
         step = len(racks)
-    else:  # a broker without a rack makes racks useless: then all are treated alike
+    else:  # Racks are ignored unless every broker has one.
         brokers = dict.fromkeys(brokers)
         order = sorted(brokers)
         step = 1
@@ -58,20 +63,20 @@ def assign_replicas(
         if partition > 0 and partition % len(order) == 0:
             shift += 1
         first = (partition + start) % len(order)
-        result.append(_replicas(order, brokers, first, shift * step, replication_factor))
+        result.append(_partition_replicas(order, brokers, first, shift * step, replication_factor))
     return result
 
 
-def _replicas(
+def _partition_replicas(
     order: Sequence[int], racks: Mapping[int, str | None], first: int, shift: int, count: int
 ) -> Replicas:
     chosen = [order[first]]
     seen_racks = {racks[order[first]]}
     all_racks = set(racks.values())
-    place = 0
+    attempt = 0
     while len(chosen) < count:
-        step = 1 + (shift + place) % (len(order) - 1)
-        place += 1
+        step = 1 + (shift + attempt) % (len(order) - 1)
+        attempt += 1
         broker = order[(first + step) % len(order)]
         rack = racks[broker]
         if broker not in chosen and (rack not in seen_racks or seen_racks == all_racks):
@@ -81,7 +86,7 @@ def _replicas(
 
 
 def rack_alternated(brokers: Mapping[int, str | None]) -> list[int]:
-    """Broker ids so that neighbours stand in different racks: {0: "a", 1: "a", 2: "b"} gives 0, 2, 1."""
+    """Return the broker IDs in an order that alternates racks. For example, {0: "a", 1: "a", 2: "b"} gives 0, 2, 1."""
     by_rack: dict[str, list[int]] = {}
     for broker in sorted(brokers):
         by_rack.setdefault(brokers[broker] or "", []).append(broker)

@@ -1,6 +1,7 @@
-"""What follows for partitions when a broker is about to stop, or an administrator wants another leader.
+"""Partition changes for a controlled shutdown and for elections that an administrator requests.
 
-Who may lead is said in leader_election.py. Kafka counterparts: PartitionStateMachine, KafkaController.doControlledShutdown.
+leader_election.py has the rules and terms. Kafka counterparts: PartitionStateMachine,
+KafkaController.doControlledShutdown.
 """
 
 from __future__ import annotations
@@ -15,79 +16,90 @@ from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 Changed = dict[str, list[PartitionImage]]
-"""By topic: partitions whose state is another one now."""
+"""The partitions whose state has changed, by topic."""
 
 
 def without_leaving(
-    partition: PartitionImage, leaving: int, lives: Lives, answering: frozenset[int]
+    partition: PartitionImage, departing: int, incarnations: Lives, responsive: frozenset[int]
 ) -> PartitionImage:
-    """The partition when a broker that still lives is about to stop. answering: those that may lead, and are known to live.
+    """Return the partition with a broker that is shutting down removed from its ISR and its leadership.
 
-    What nobody else in the ISR can lead stays with it, and so does what nobody leads for now: it may have most.
+    Nothing changes if no other member is intact and responsive. A partition without a leader does not change either,
+    because the departing broker may have the most complete log.
     """
-    if leaving not in partition.isr or partition.leader == NO_LEADER:
+    if departing not in partition.isr or partition.leader == NO_LEADER:
         return partition
-    whole = (whole_replicas(partition, lives) & answering) - {leaving}
-    if not whole:
+    intact = (whole_replicas(partition, incarnations) & responsive) - {departing}
+    if not intact:
         return partition
     leader = partition.leader
-    if leader == leaving:
-        leader = next(each for each in partition.replicas if each in whole)
-    return changed_state(partition, leader, tuple(each for each in partition.isr if each != leaving), lives)
+    if leader == departing:
+        leader = next(each for each in partition.replicas if each in intact)
+    return changed_state(
+        partition, leader, tuple(each for each in partition.isr if each != departing), incarnations
+    )
 
 
 def elected(
-    partition: PartitionImage, lives: Lives, unclean: bool, eligible: Collection[int] = ()
+    partition: PartitionImage, incarnations: Lives, unclean: bool, eligible: Collection[int] = ()
 ) -> PartitionImage:
-    """What an administrator's election makes of it (KIP-460): led by its first replica; or, if it is `unclean` and there is
-    no leader, by any that lives, and what only the others had is lost.
+    """Return the partition after a preferred or an unclean election (ElectLeaders, KIP-460).
 
-    Raises: ELECTION_NOT_NEEDED, PREFERRED_LEADER_NOT_AVAILABLE, ELIGIBLE_LEADERS_NOT_AVAILABLE.
+    An unclean election gives a leaderless partition to any registered replica. Records that only other replicas have
+    are lost.
+
+    Raises:
+        ApiError: ELECTION_NOT_NEEDED, PREFERRED_LEADER_NOT_AVAILABLE or ELIGIBLE_LEADERS_NOT_AVAILABLE.
     """
     preferred = partition.replicas[0]
-    if partition.leader in lives if unclean else partition.leader == preferred:
+    if partition.leader in incarnations if unclean else partition.leader == preferred:
         raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
     if unclean:
-        led = elect_leader(partition, lives, unclean=True, eligible=eligible)
-        if led.leader == NO_LEADER and partition.lost:  # whoever has something left will not come back, then
-            led = elect_leader(partition._replace(lost=NOTHING), lives, unclean=True)
-        if led.leader == NO_LEADER:
+        result = elect_leader(partition, incarnations, unclean=True, eligible=eligible)
+        # The administrator has given up on the replicas that still have data.
+        if result.leader == NO_LEADER and partition.lost:
+            result = elect_leader(partition._replace(lost=NOTHING), incarnations, unclean=True)
+        if result.leader == NO_LEADER:
             raise ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, "No replica is alive.")
-        return led
-    if preferred not in whole_replicas(partition, lives):
-        why = f"is not in sync: those are {list(partition.isr)}"
+        return result
+    if preferred not in whole_replicas(partition, incarnations):
+        reason = f"is not in the ISR {list(partition.isr)}"
         if preferred in partition.isr:
-            why = (
-                "is away"
-                if preferred not in lives
-                else "may lack records; the replica that has most will lead"
+            reason = (
+                "is offline"
+                if preferred not in incarnations
+                else "may have lost records; the replica with the most complete log will be elected"
             )
-        raise ApiError(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, f"The preferred replica {preferred} {why}.")
-    return changed_state(partition, preferred, partition.isr, lives)
+        raise ApiError(
+            ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, f"The preferred replica {preferred} {reason}."
+        )
+    return changed_state(partition, preferred, partition.isr, incarnations)
 
 
 def unbalanced(image: ClusterImage, percentage: int) -> list[tuple[str, int]]:
-    """The partitions that their first replicas do not lead, of those brokers where they are more than this part of all that
-    it should lead (leader.imbalance.per.broker.percentage). Moving ones are left alone.
+    """Return the partitions that need a preferred leader election.
+
+    A broker's partitions are included if other brokers lead more than `percentage` of those that it is preferred for
+    (`leader.imbalance.per.broker.percentage`). Partitions that are being reassigned are skipped.
     """
-    mine: dict[int, int] = {}
-    elsewhere: dict[int, list[tuple[str, int]]] = {}
+    preferred_counts: dict[int, int] = {}
+    misplaced: dict[int, list[tuple[str, int]]] = {}
     for topic in image.topics.values():
         for each in topic.partitions:
             preferred = each.replicas[0]
-            mine[preferred] = mine.get(preferred, 0) + 1
+            preferred_counts[preferred] = preferred_counts.get(preferred, 0) + 1
             if (
                 each.leader not in (preferred, NO_LEADER)
                 and preferred in each.isr
                 and not each.adding
                 and not each.removing
             ):
-                elsewhere.setdefault(preferred, []).append((topic.name, each.index))
+                misplaced.setdefault(preferred, []).append((topic.name, each.index))
     return [
-        place
-        for broker, places in elsewhere.items()
-        if broker in image.brokers and 100 * len(places) > percentage * mine[broker]
-        for place in places
+        key
+        for broker, keys in misplaced.items()
+        if broker in image.brokers and 100 * len(keys) > percentage * preferred_counts[broker]
+        for key in keys
     ]
 
 
@@ -96,7 +108,7 @@ def changed_partitions(
     change: Callable[[TopicImage, PartitionImage], PartitionImage],
     topics: Iterable[str] | None = None,
 ) -> ClusterImage:
-    """The image with `change` done to every partition; the same object if none is another one by it. topics: only these."""
+    """Apply `change` to every partition, or to those of `topics`. Return the same image if nothing changes."""
     changed: list[TopicImage] = []
     for name in image.topics if topics is None else topics:
         topic = image.topics[name]
@@ -107,19 +119,19 @@ def changed_partitions(
 
 
 def with_states(image: ClusterImage, states: Mapping[TopicPartition, PartitionImage]) -> ClusterImage:
-    """The image with those of these states that are newer; the same object if there is none."""
+    """Return the image with those `states` that have a later partition epoch, or the same image if none has."""
 
-    def change(topic: TopicImage, known: PartitionImage) -> PartitionImage:
-        state = states.get((topic.name, known.index), known)
-        return state if state.partition_epoch > known.partition_epoch else known
+    def change(topic: TopicImage, current: PartitionImage) -> PartitionImage:
+        state = states.get((topic.name, current.index), current)
+        return state if state.partition_epoch > current.partition_epoch else current
 
     return changed_partitions(image, change, {topic for topic, _ in states} & image.topics.keys())
 
 
 def changes(before: ClusterImage, after: ClusterImage) -> Changed:
-    """What `changed_partitions` has made of the first image."""
+    """Return the partitions that `map_partitions` has replaced in `before`."""
     return {
-        name: [now for was, now in zip(known.partitions, topic.partitions, strict=True) if now is not was]
+        name: [new for old, new in zip(current.partitions, topic.partitions, strict=True) if new is not old]
         for name, topic in after.topics.items()
-        if topic is not (known := before.topics[name])
+        if topic is not (current := before.topics[name])
     }

@@ -1,4 +1,4 @@
-"""Incremental changes of an entity's configuration (KIP-339), decided without any table: what is a list is asked for."""
+"""Incremental changes to an entity's configuration (KIP-339). The caller supplies the types and defaults of the settings."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from wire.errors import ErrorCode
 from wire.runtime import MAX_STRING_BYTES
 
 LARGEST_CONFIG = 200_000
-"""Characters of an entity's names and values: they are read at every start, and ZooKeeper takes a megabyte for a znode."""
+"""The limit on the characters in one entity's names and values. Every startup reads them, and a znode holds one megabyte."""
 
 
 class Operation(IntEnum):
-    """What IncrementalAlterConfigs does to one key (AlterConfigOp.OpType)."""
+    """An operation of IncrementalAlterConfigs (Kafka: AlterConfigOp.OpType)."""
 
     SET = 0
-    DELETE = 1  # back to the default
-    APPEND = 2  # to a list: what it has already is not added twice
-    SUBTRACT = 3  # from a list
+    DELETE = 1  # Revert to the default.
+    APPEND = 2  # Add the items that a list does not have yet.
+    SUBTRACT = 3  # Remove items from a list.
 
 
 MOST_CHANGES = 10_000
 
 
 class ConfigChange(NamedTuple):
-    """One key's change. value: None only with DELETE."""
+    """A change to one key. `value` may be None only for DELETE."""
 
     name: str
     operation: int
@@ -36,15 +36,16 @@ class ConfigChange(NamedTuple):
 
 
 def check_changes(changes: Sequence[ConfigChange]) -> None:
-    """The rules that hold for every kind of resource. Raises: INVALID_REQUEST."""
+    """Check the rules that apply to every resource type, and raise INVALID_REQUEST on a violation."""
     if len(changes) > MOST_CHANGES:
         raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"{len(changes)} settings of one resource; there are not as many"
+            ErrorCode.INVALID_REQUEST,
+            f"Too many config changes for one resource: {len(changes)}; the limit is {MOST_CHANGES}.",
         )
-    twice = repeated(change.name for change in changes)
-    if twice:
+    duplicates = repeated(change.name for change in changes)
+    if duplicates:
         raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"Error due to duplicate config keys: {', '.join(sorted(twice))}"
+            ErrorCode.INVALID_REQUEST, f"Error due to duplicate config keys: {', '.join(sorted(duplicates))}"
         )
     nulls = [each.name for each in changes if each.value is None and each.operation != Operation.DELETE]
     if nulls:
@@ -53,7 +54,7 @@ def check_changes(changes: Sequence[ConfigChange]) -> None:
     if unknown:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"Unknown operations type {unknown[0]}; known are 0 SET, 1 DELETE, 2 APPEND, 3 SUBTRACT.",
+            f"Unknown operations type {unknown[0]}; valid types are 0 SET, 1 DELETE, 2 APPEND and 3 SUBTRACT.",
         )
 
 
@@ -66,12 +67,11 @@ def apply_changes(
     is_list: Callable[[str], bool],
     default: Callable[[str], str | None],
 ) -> dict[str, str]:
-    """The configuration after the changes.
+    """Return the configuration after the changes. `default` gives the text of a list that the entity does not set.
 
-    default: what a list is where nothing is set on the entity, as text.
-
-    Raises: INVALID_CONFIG for APPEND and SUBTRACT where the value is no list, for a list that no answer could tell, and for
-    more than LARGEST_CONFIG in all.
+    Raises:
+        ApiError: INVALID_CONFIG if APPEND or SUBTRACT names a setting that is not a list, if a list would be too long
+            for a response, or if the configuration would exceed `MAX_CONFIG_CHARS`.
     """
     result = dict(current)
     for change in changes:
@@ -92,18 +92,18 @@ def apply_changes(
             if operation is Operation.APPEND:
                 after = list(dict.fromkeys([*before, *parts]))
             else:
-                gone = set(parts)
-                after = [part for part in before if part not in gone]
+                removed = set(parts)
+                after = [part for part in before if part not in removed]
             result[name] = ",".join(after)
             size = len(result[name].encode())
             if size > MAX_STRING_BYTES:
                 raise ApiError(
                     ErrorCode.INVALID_CONFIG,
-                    f"{name} would become {size} bytes long, and {MAX_STRING_BYTES} are the most that a value may have",
+                    f"The value of {name} would be {size} bytes long; the limit is {MAX_STRING_BYTES}.",
                 )
     if sum(len(name) + len(value) for name, value in result.items()) > LARGEST_CONFIG:
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
-            f"the settings would have more than {LARGEST_CONFIG} characters together",
+            f"The configuration would exceed the limit of {LARGEST_CONFIG} characters.",
         )
     return result

@@ -1,8 +1,7 @@
-"""Which configuration an entity may get: topics, this broker or all brokers, groups, client metrics.
+"""Validation of AlterConfigs and IncrementalAlterConfigs for topics, brokers, groups and client metrics.
 
-Decides on one resource of AlterConfigs or IncrementalAlterConfigs: what will be stored, or why not. The tables of settings
-say what there is; the codes are Kafka's, also where they are odd: a bad value of a topic is INVALID_CONFIG, one of a broker
-INVALID_REQUEST.
+The error codes are Kafka's, even where they are inconsistent: an invalid value is INVALID_CONFIG for a topic, but
+INVALID_REQUEST for a broker.
 
 Kafka counterparts: ConfigAdminManager, ConfigurationControlManager, DynamicBrokerConfig.validateConfigs.
 """
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Resource(IntEnum):
-    """What has a configuration (ConfigResource.Type)."""
+    """The type of a configurable resource (Kafka: ConfigResource.Type)."""
 
     TOPIC = 2
     BROKER = 4
@@ -37,9 +36,11 @@ class Resource(IntEnum):
 
 
 class Alteration(NamedTuple):
-    """One resource's changes as asked for. kind: of `Resource`, or a number that nobody knows.
+    """The requested changes to one resource.
 
-    incremental: the changes are made to what there is; otherwise they are SETs that replace all of it.
+    Attributes:
+        kind: A `ConfigResourceType`, or an unknown number.
+        incremental: The changes apply to the current configuration. Otherwise they are SETs that replace it.
     """
 
     kind: int
@@ -49,25 +50,31 @@ class Alteration(NamedTuple):
 
 
 class Planned(NamedTuple):
-    """What will be stored. entity: path below /config. config: the whole of it."""
+    """The complete configuration to store for an entity, which is named by its path below /config."""
 
     entity: str
     config: dict[str, str]
 
 
-def plan_alteration(image: ClusterImage, wanted: Alteration, broker_id: int, config: BrokerConfig) -> Planned:
-    """Raises: INVALID_REQUEST, INVALID_CONFIG, INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION."""
-    check_changes(wanted.changes)
-    check_resource_type(wanted.kind, config)
-    if wanted.kind == Resource.TOPIC:
-        return _topic(image, wanted, config)
-    if wanted.kind == Resource.BROKER:
-        return _broker(image, wanted, broker_id, config)
-    if wanted.kind == Resource.GROUP:
-        return _group(image, wanted, config)
-    if wanted.kind == Resource.CLIENT_METRICS:
-        return _client_metrics(image, wanted)
-    raise _invalid_request(f"Unknown resource type {wanted.kind}")
+def plan_alteration(
+    image: ClusterImage, alteration: Alteration, broker_id: int, config: BrokerConfig
+) -> Planned:
+    """Validate the changes to one resource, and return the configuration to store.
+
+    Raises:
+        ApiError: INVALID_REQUEST, INVALID_CONFIG, INVALID_TOPIC_EXCEPTION or UNKNOWN_TOPIC_OR_PARTITION.
+    """
+    check_changes(alteration.changes)
+    check_resource_type(alteration.kind, config)
+    if alteration.kind == Resource.TOPIC:
+        return _plan_topic(image, alteration, config)
+    if alteration.kind == Resource.BROKER:
+        return _plan_broker(image, alteration, broker_id, config)
+    if alteration.kind == Resource.GROUP:
+        return _plan_group(image, alteration, config)
+    if alteration.kind == Resource.CLIENT_METRICS:
+        return _plan_client_metrics(image, alteration)
+    raise _invalid_request(f"Unknown resource type {alteration.kind}")
 
 
 def check_resource_type(kind: int, config: BrokerConfig) -> None:
@@ -78,60 +85,62 @@ def check_resource_type(kind: int, config: BrokerConfig) -> None:
         raise _invalid_request(f"Unsupported resource type {Resource(kind).name} in {config.release}")
 
 
-def _topic(image: ClusterImage, wanted: Alteration, config: BrokerConfig) -> Planned:
+def _plan_topic(image: ClusterImage, alteration: Alteration, config: BrokerConfig) -> Planned:
     from pykbroker.config.topic import TOPIC
 
-    # Operations, name, values, existence: the order of ConfigurationControlManager (ZkAdminManager had the last two
-    # the other way round).
-    topic = image.topics.get(wanted.name)
-    changed = _changed(wanted, topic.config if topic else {}, TOPIC)
-    if not wanted.name:
+    # Check the operations, the name, the values and the topic's existence in the same order as
+    # ConfigurationControlManager. ZkAdminManager swapped the last two.
+    topic = image.topics.get(alteration.name)
+    changed = _apply(alteration, topic.config if topic else {}, TOPIC)
+    if not alteration.name:
         raise _invalid_request("Default topic resources are not allowed.")
-    invalid = invalid_topic_name(wanted.name)
+    invalid = invalid_topic_name(alteration.name)
     if invalid is not None:
         raise ApiError(ErrorCode(config.behavior.illegal_topic_config_error), invalid)
     checked = topic_config_check(config)(changed)
     if topic is None:
-        raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{wanted.name}' does not exist.")
-    return Planned(f"topics/{wanted.name}", checked)
+        raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{alteration.name}' does not exist.")
+    return Planned(f"topics/{alteration.name}", checked)
 
 
-def _broker(image: ClusterImage, wanted: Alteration, broker_id: int, config: BrokerConfig) -> Planned:
+def _plan_broker(
+    image: ClusterImage, alteration: Alteration, broker_id: int, config: BrokerConfig
+) -> Planned:
     from pykbroker.config.broker import BROKER
     from pykbroker.config.loading import check_together
 
-    if wanted.name:
-        check_broker_name(wanted.name, broker_id)
-    entity = f"brokers/{wanted.name or DEFAULT_ENTITY}"
-    changed = _changed(wanted, image.config(entity), BROKER)
-    check_dynamic(changed, per_broker=bool(wanted.name))
+    if alteration.name:
+        check_broker_name(alteration.name, broker_id)
+    entity = f"brokers/{alteration.name or DEFAULT_ENTITY}"
+    changed = _apply(alteration, image.config(entity), BROKER)
+    check_dynamic(changed, per_broker=bool(alteration.name))
     try:
         check_together(
-            config.with_dynamic(broker=changed) if wanted.name else config.with_dynamic(default=changed)
+            config.with_dynamic(broker=changed) if alteration.name else config.with_dynamic(default=changed)
         )
     except ConfigError as error:
         raise _invalid_request(str(error)) from None
     return Planned(entity, changed)
 
 
-def _group(image: ClusterImage, wanted: Alteration, config: BrokerConfig) -> Planned:
+def _plan_group(image: ClusterImage, alteration: Alteration, config: BrokerConfig) -> Planned:
     from pykbroker.config.group import GROUP, checked_group_overrides
 
-    if not wanted.name:
+    if not alteration.name:
         raise _invalid_request("Default group resources are not allowed.")
-    entity = f"groups/{sanitize(wanted.name)}"
-    changed = _changed(wanted, image.config(entity), GROUP)
+    entity = f"groups/{sanitize(alteration.name)}"
+    changed = _apply(alteration, image.config(entity), GROUP)
     return Planned(entity, checked_group_overrides(config, changed))
 
 
-def _client_metrics(image: ClusterImage, wanted: Alteration) -> Planned:
+def _plan_client_metrics(image: ClusterImage, alteration: Alteration) -> Planned:
     from pykbroker.config.client_metrics import CLIENT_METRICS, check_client_metrics
     from pykbroker.core.telemetry.subscriptions import subscription
 
-    if not wanted.name:
+    if not alteration.name:
         raise _invalid_request("Default client metrics resources are not allowed.")
-    entity = f"client-metrics/{sanitize(wanted.name)}"
-    changed = _changed(wanted, image.config(entity), CLIENT_METRICS)
+    entity = f"client-metrics/{sanitize(alteration.name)}"
+    changed = _apply(alteration, image.config(entity), CLIENT_METRICS)
     check_client_metrics(changed)
     try:
         subscription(changed)
@@ -140,7 +149,7 @@ def _client_metrics(image: ClusterImage, wanted: Alteration) -> Planned:
     return Planned(entity, changed)
 
 
-def _changed(wanted: Alteration, current: Mapping[str, str], table: Table) -> dict[str, str]:
+def _apply(alteration: Alteration, current: Mapping[str, str], table: Table) -> dict[str, str]:
     def is_list(name: str) -> bool:
         setting = table.get(name)
         return setting is not None and setting.type == "list"
@@ -148,11 +157,11 @@ def _changed(wanted: Alteration, current: Mapping[str, str], table: Table) -> di
     def default(name: str) -> str | None:
         return table[name].default
 
-    return apply_changes(current if wanted.incremental else {}, wanted.changes, is_list, default)
+    return apply_changes(current if alteration.incremental else {}, alteration.changes, is_list, default)
 
 
 def check_broker_name(name: str, broker_id: int) -> None:
-    """Raises: INVALID_REQUEST unless the name is the id of this broker."""
+    """Raise INVALID_REQUEST unless the resource name is this broker's ID."""
     try:
         number = int(name)
     except ValueError:
@@ -164,9 +173,9 @@ def check_broker_name(name: str, broker_id: int) -> None:
 
 
 def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
-    """What may stand in a broker's dynamic configuration. Names that Kafka does not know are taken, as it does.
+    """Raise INVALID_REQUEST unless `config` is a valid dynamic configuration for one broker or for the cluster default.
 
-    per_broker: of one broker; otherwise of all. Raises: INVALID_REQUEST.
+    Unknown names are accepted, as they are in Kafka.
     """
     from pykbroker.config.broker import base_setting
     from pykbroker.config.dynamic import is_dynamic
@@ -174,10 +183,10 @@ def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
     from pykbroker.config.setting import PER_BROKER, REFUSALS
 
     known = {name: setting for name in config if (setting := base_setting(name)) is not None}
-    fixed = [name for name in known if not is_dynamic(name)]
-    if fixed:
+    static = [name for name in known if not is_dynamic(name)]
+    if static:
         raise _invalid_request(
-            f"Cannot update these configs dynamically: {', '.join(fixed)}. Set them where the broker is started, and"
+            f"Cannot update these configs dynamically: {', '.join(static)}. Set them where the broker is started, and"
             " restart it."
         )
     for name, setting in known.items():
@@ -187,25 +196,25 @@ def check_dynamic(config: Mapping[str, str], per_broker: bool) -> None:
             setting.parse(value)
         except ValueError as error:
             raise _invalid_request(f"Invalid value {shown} for configuration {name}: {error}") from None
-        why = refusal(name, value)
-        if why is not None:
-            raise _invalid_request(f"{name}={shown} {REFUSALS[why]}.")
-    single = [name for name, setting in known.items() if setting.mode == PER_BROKER]
-    if single and not per_broker:
+        reason = refusal(name, value)
+        if reason is not None:
+            raise _invalid_request(f"{name}={shown} {REFUSALS[reason]}.")
+    broker_only = [name for name, setting in known.items() if setting.mode == PER_BROKER]
+    if broker_only and not per_broker:
         raise _invalid_request(
-            f"Cannot update these configs at default cluster level, broker id must be specified: {', '.join(single)}"
+            f"Cannot update these configs at default cluster level, broker id must be specified: {', '.join(broker_only)}"
         )
 
 
 def topic_config_check(config: BrokerConfig) -> CheckConfig:
-    """The check of a topic's configuration against the table, with this broker's settings behind it."""
+    """Return a function that validates a topic's configuration, with this broker's settings as the defaults."""
     from pykbroker.config.topic import checked_overrides
 
     return lambda overrides: checked_overrides(config, overrides)
 
 
 def unclean_election(config: BrokerConfig, topic: TopicImage) -> bool:
-    """Whether a replica outside the ISR may lead the topic (unclean.leader.election.enable)."""
+    """Return the topic's effective `unclean.leader.election.enable`."""
     from pykbroker.config.topic import topic_value
 
     return topic_value(config, topic.config, "unclean.leader.election.enable") is True

@@ -1,7 +1,7 @@
-"""What a request names twice or more often, found in one pass: it may name a million things.
+"""Single-pass handling of duplicates in a request, which may name a million items.
 
-Each pass is a loop, so that other threads go on meanwhile. One call of `set`, `sorted` or `dict.fromkeys` over as many
-things would keep the interpreter's lock until its end.
+The functions use Python loops so that other threads can run. One call of `set`, `sorted` or `dict.fromkeys` on that
+many items would hold the GIL until it returns.
 """
 
 from __future__ import annotations
@@ -17,30 +17,32 @@ MOST_MENTIONS = 100
 
 
 def distinct(items: Iterable[Item]) -> dict[Item, None]:
-    """Each once, in the same order."""
-    found: dict[Item, None] = {}
+    """Return the items in order, without duplicates."""
+    unique: dict[Item, None] = {}
     for item in items:
-        found[item] = None
-    return found
+        unique[item] = None
+    return unique
 
 
 def repeated(items: Iterable[Item]) -> dict[Item, None]:
-    """What stands there more than once, in the order in which that shows."""
+    """Return the items that occur more than once, in the order of their second occurrence."""
     seen: set[Item] = set()
-    again: dict[Item, None] = {}
+    duplicates: dict[Item, None] = {}
     for item in items:
         if item in seen:
-            again[item] = None
+            duplicates[item] = None
         seen.add(item)
-    return again
+    return duplicates
 
 
-def mentions(items: Iterable[T], what: Callable[[T], Hashable] | None = None) -> Iterator[T]:
-    """The items, but of those that mean the same only the first hundred: an answer may be a thousand times as long as its
-    question."""
+def mentions(items: Iterable[T], key: Callable[[T], Hashable] | None = None) -> Iterator[T]:
+    """Yield the items, but at most `MAX_DUPLICATES` with the same key.
+
+    The response for an item can be a thousand times larger than the item in the request.
+    """
     seen: Counter[Hashable] = Counter()
     for item in items:
-        key = item if what is None else what(item)
-        seen[key] += 1
-        if seen[key] <= MOST_MENTIONS:
+        identity = item if key is None else key(item)
+        seen[identity] += 1
+        if seen[identity] <= MOST_MENTIONS:
             yield item

@@ -1,17 +1,17 @@
-"""Replicas outside the ISR that have all that is committed (KIP-966), and may lead when the last of the ISR is dead.
+"""Eligible leader replicas (ELR, KIP-966): replicas outside the ISR that still have all committed records.
 
-Theory of operation. The high watermark stands still while the ISR is smaller than min.insync.replicas. So whoever leaves an
-ISR that is too small then keeps everything that is committed, however far the leader goes on. Kafka on ZooKeeper waits for
-the last member of the ISR all the same: if its machine lost power, it comes back with a log that is cut off, leads, and the
-others cut theirs.
+The high watermark does not advance while the ISR is smaller than `min.insync.replicas`. So a replica whose removal
+leaves the ISR that small keeps all committed records, however much more the leader appends, and it may be elected if
+the last ISR member fails. Kafka with ZooKeeper waits for that last member instead. If its machine lost power, it
+returns with a shorter log, becomes the leader, and the other replicas truncate theirs.
 
-The partition's state names these replicas in a field of ours, `eligible_lives`. Apache Kafka's brokers pass over it and drop
-it with their next write; then the partition waits as ever. It counts only while nothing can have changed behind it:
+The partition state lists these replicas in `eligible_lives`, a field that pykbroker adds. Kafka's brokers ignore the
+field and drop it with their next write, after which the partition waits as it does in Kafka. An entry is valid only if:
 
-    each log              lives the life that it had then (leader_election.py)
-    the topic's settings  are in the version that they had then: with a smaller min.insync.replicas the leader went on alone
-
-and only where the topic itself sets min.insync.replicas, since the brokers' own settings may differ.
+1. The replica's log is still in the listed incarnation (leader_election.py).
+2. The topic's configuration is still in the listed version. With a smaller `min.insync.replicas`, the leader could have
+   committed records alone.
+3. The topic itself sets `min.insync.replicas`, because the brokers' defaults may differ.
 """
 
 from __future__ import annotations
@@ -25,27 +25,33 @@ MIN_ISR = "min.insync.replicas"
 
 
 def is_too_small(partition: PartitionImage, config: Mapping[str, str]) -> bool:
-    """Does the high watermark stand still? config: what is set on the topic."""
-    least = config.get(MIN_ISR, "")
-    return least.isdecimal() and len(partition.isr) < min(int(least), len(partition.replicas))
+    """Return whether the ISR is smaller than the `min.insync.replicas` in the topic's own `config`."""
+    min_isr = config.get(MIN_ISR, "")
+    return min_isr.isdecimal() and len(partition.isr) < min(int(min_isr), len(partition.replicas))
 
 
-def eligible_after(before: PartitionImage, now: PartitionImage, config_version: int) -> Eligible | None:
-    """Who may lead besides the ISR, after a change that has left that too small."""
-    if now.leader_recovery_state:
+def eligible_after(before: PartitionImage, after: PartitionImage, config_version: int) -> Eligible | None:
+    """Return the eligible replicas after a change that leaves the ISR below `min.insync.replicas`."""
+    if after.leader_recovery_state:
         return None
-    lives = {each: life for each, life in before.whole.items() if each in before.isr}
+    incarnations = {each: incarnation for each, incarnation in before.whole.items() if each in before.isr}
     if before.eligible is not None and before.eligible.config_version == config_version:
-        lives = {**before.eligible.lives, **lives}
-    kept = {each: life for each, life in lives.items() if each not in now.isr and each in now.replicas}
+        incarnations = {**before.eligible.lives, **incarnations}
+    kept = {
+        each: incarnation
+        for each, incarnation in incarnations.items()
+        if each not in after.isr and each in after.replicas
+    }
     return Eligible(kept, config_version) if kept else None
 
 
-def electable(partition: PartitionImage, lives: Lives, config_version: int | None) -> tuple[int, ...]:
-    """Who may lead now, of those that were noted."""
-    noted = partition.eligible
-    if noted is None or noted.config_version != config_version:
+def electable(partition: PartitionImage, incarnations: Lives, config_version: int | None) -> tuple[int, ...]:
+    """Return the listed replicas that are registered and whose entries are still valid."""
+    listed = partition.eligible
+    if listed is None or listed.config_version != config_version:
         return ()
     return tuple(
-        each for each in partition.replicas if each in lives and noted.lives.get(each) == lives[each]
+        each
+        for each in partition.replicas
+        if each in incarnations and listed.lives.get(each) == incarnations[each]
     )

@@ -1,6 +1,6 @@
-"""How the brokers' own topics are made: partitions, replicas and settings come from the coordinators' settings.
+"""The partition counts, replication factors and configurations of the internal topics.
 
-Kafka counterparts: AutoTopicCreationManager.creatableTopic, GroupCoordinator.groupMetadataTopicConfigs and
+Kafka counterparts: AutoTopicCreationManager.creatableTopic, GroupCoordinator.groupMetadataTopicConfigs,
 TransactionStateManager.transactionTopicConfigs, ShareCoordinator.shareGroupStateTopicConfigs.
 """
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def internal_topic(name: str, config: BrokerConfig) -> NewTopic | None:
-    """The topic as it is to be created; None if it is none of the brokers' own."""
+    """Return the definition of an internal topic, or None for any other name."""
     if name == OFFSETS_TOPIC:
         return NewTopic(
             name,
@@ -47,7 +47,8 @@ def internal_topic(name: str, config: BrokerConfig) -> NewTopic | None:
             config.integer("share.coordinator.state.topic.num.partitions"),
             config.integer("share.coordinator.state.topic.replication.factor"),
             config={
-                "cleanup.policy": "delete",  # by the coordinator alone: its records build on each other
+                # The records depend on each other, so only the coordinator deletes them.
+                "cleanup.policy": "delete",
                 "compression.type": "producer",
                 "min.insync.replicas": str(config.integer("share.coordinator.state.topic.min.isr")),
                 "retention.ms": "-1",

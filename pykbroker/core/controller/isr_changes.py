@@ -1,4 +1,7 @@
-"""What a leader may make of its partition's ISR (AlterPartition, KIP-497). Kafka: KafkaController.processAlterPartition."""
+"""Validation of the ISR changes that leaders request (AlterPartition, KIP-497).
+
+Kafka counterpart: KafkaController.processAlterPartition.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +12,14 @@ from pykbroker.core.cluster.image import BrokerImage, PartitionImage, TopicImage
 from pykbroker.core.controller.leader_election import lives_in, lives_of
 from wire.errors import ErrorCode
 
-UNKNOWN = -1  # broker epoch
+UNKNOWN = -1  # An unknown broker epoch.
 
 
 class IsrChange(NamedTuple):
-    """What a leader asks for, in the partition epoch that it knows (AlterPartition).
+    """A leader's requested ISR, based on the given partition epoch.
 
-    broker_epochs: of the runs in which followers have caught up, as far as the leader knows them.
+    Attributes:
+        broker_epochs: The broker epochs in which the followers caught up, as far as the leader knows them.
     """
 
     leader_epoch: int
@@ -26,42 +30,45 @@ class IsrChange(NamedTuple):
 
 
 def judged(
-    staying: Mapping[int, BrokerImage],
+    active: Mapping[int, BrokerImage],
     topic: TopicImage | None,
     index: int,
     broker_id: int,
     change: IsrChange,
 ) -> PartitionImage | ErrorCode:
-    """The partition with the ISR that its leader asks for, or why it cannot have it.
+    """Return the partition with the requested ISR, or the error code that rejects it.
 
-    staying: who may come into one. A follower that has restarted since it caught up may have lost its last records
-    (KIP-903).
+    Only `active` brokers may join the ISR. A follower that has restarted since it caught up may not, because it may
+    have lost its last records (KIP-903).
     """
     if topic is None:
         return ErrorCode.UNKNOWN_TOPIC_ID
     if not 0 <= index < len(topic.partitions):
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    now = topic.partitions[index]
-    if change.leader_epoch < now.leader_epoch:
+    current = topic.partitions[index]
+    if change.leader_epoch < current.leader_epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
-    if change.leader_epoch > now.leader_epoch or change.partition_epoch > now.partition_epoch:
-        # It has heard of a later controller, or has written the state itself (server/controller/isr_in_znodes.py).
+    if change.leader_epoch > current.leader_epoch or change.partition_epoch > current.partition_epoch:
+        # The leader knows a later controller, or has written the state itself (server/controller/direct_isr_updates.py).
         return ErrorCode.NOT_CONTROLLER
-    if now.leader != broker_id or broker_id not in change.isr or not set(change.isr) <= set(now.replicas):
+    if (
+        current.leader != broker_id
+        or broker_id not in change.isr
+        or not set(change.isr) <= set(current.replicas)
+    ):
         return ErrorCode.INVALID_REQUEST
-    if change.isr == now.isr and change.partition_epoch == now.partition_epoch - 1:
-        return now  # its answer was lost
-    if change.partition_epoch != now.partition_epoch:
+    if change.isr == current.isr and change.partition_epoch == current.partition_epoch - 1:
+        return current  # This is a retry after a lost response.
+    if change.partition_epoch != current.partition_epoch:
         return ErrorCode.INVALID_UPDATE_VERSION
     for each in change.isr:
-        if each not in now.isr and (
-            each not in staying
-            or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, staying[each].epoch)
+        if each not in current.isr and (
+            each not in active or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, active[each].epoch)
         ):
             return ErrorCode.INELIGIBLE_REPLICA
-    return now._replace(
+    return current._replace(
         isr=change.isr,
-        partition_epoch=now.partition_epoch + 1,
-        whole=lives_in(now, change.isr, lives_of(staying)),
+        partition_epoch=current.partition_epoch + 1,
+        whole=lives_in(current, change.isr, lives_of(active)),
         leader_recovery_state=change.leader_recovery_state,
     )

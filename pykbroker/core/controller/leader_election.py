@@ -1,29 +1,37 @@
-"""Who may lead a partition, and why nothing that is committed can be missing there.
+"""Leader election: which replica may lead a partition, and why it has every committed record.
 
-**The rule.** The state of a partition names its in-sync replicas (ISR), and for each of them the life of its log.
+Terms:
 
-    1. A member of the ISR whose log still lives that life may lead at once.
-    2. If none of those that are back does, nobody leads until the logs were compared (server/controller/log_comparison.py):
-       then the one that goes on furthest leads.
+- The *incarnation* of a log is a number that a broker stores with its logs and states when it registers
+  (log/replaced_disks.py). It changes whenever a log may have lost records: the machine stopped before everything was
+  flushed, the directory is a copy, or a log has become shorter. A crash of the process alone does not change it,
+  because the operating system still has the written data.
+- The partition state lists the ISR, and the incarnation of each member. A member is *intact* if its broker is
+  registered with that same incarnation.
+- A broker is *responsive* if it has just responded to the controller under its current registration.
 
-A life is a number that a broker keeps beside its logs, and states when it registers (log/replaced_disks.py). It ends when a
-log may have lost something: the machine has stopped before all was on the disk, the directory is a copy, a log is shorter
-than it was. The death of the process ends no life, since what was written is with the operating system.
+Rules:
 
-**Why it holds.** A record is committed when the whole ISR has it. Nobody comes into the ISR without all that is committed,
-and nothing is committed from then on without him. So each member of the ISR had every committed record in the life that the
-state names, and has it as long as that life goes on: that is the first sentence. In the second case each log may lack
-something. But what is left of a committed record is on one of them, in or outside the ISR, and the log with the latest
-leader epoch, or the longest of those, has it: whoever led in that epoch had all that was committed before, and the log is a
-beginning of his.
+1. An intact member of the ISR may be elected at once.
+2. If ISR members are registered but none is intact, the partition has no leader until the logs have been compared
+   (server/controller/log_comparison.py). The replica with the most complete log is then elected.
 
-Nothing of this asks who lives. A broker that is dead stays registered until its session is over, and may be elected
-meanwhile: then nobody leads until that is noticed, and nothing is lost. But the ISR becomes smaller only on account of a
-member that lives (`answering`, server/cluster/living_brokers.py). Otherwise brokers that die together would leave it one
-after the other, and the others would have to wait for the one whose session was the last to end.
+Invariants:
 
-There are two ways past the rule. Replicas outside the ISR may be known to have all that is committed (eligible_leaders.py);
-and unclean.leader.election.enable takes any that is there, with what it has.
+1. A record is committed when the entire ISR has it. A replica joins the ISR only with all committed records, and from
+   then on nothing is committed without it. So each member had every committed record in its listed incarnation, and
+   still has them while it is intact. This justifies rule 1.
+2. Under rule 2, any log may have lost records. But if a committed record survives on any replica, inside or outside the
+   ISR, then the log with the latest leader epoch has it, or the longest such log. The leader of that epoch had all
+   records that were committed earlier, and the log is a prefix of that leader's log.
+3. Safety does not depend on which brokers are alive. A dead broker stays registered until its session expires and may
+   be elected in the meantime. The partition is then unavailable for a while, but it loses nothing.
+4. The ISR shrinks only if a responsive, intact member remains. Otherwise brokers that fail together would leave the ISR
+   one by one, and the partition would have to wait for the broker whose session happened to expire last.
+
+The rules have two exceptions. A replica outside the ISR may be known to have all committed records
+(eligible_leaders.py), and `unclean.leader.election.enable` allows any registered replica to lead with the records that
+it has.
 
 Kafka counterparts: PartitionLeaderElectionAlgorithms, KafkaController.onBrokerFailure.
 """
@@ -35,98 +43,108 @@ from collections.abc import Collection, Mapping
 from pykbroker.core.cluster.image import NO_LEADER, NOBODY, NOTHING, BrokerImage, PartitionImage
 
 Lives = Mapping[int, int]
-"""Of the brokers that are registered: the life of the logs of each."""
+"""The log incarnation of each registered broker."""
 
-LOST_LIFE = 0  # is nobody's
+LOST_LIFE = 0  # No broker has this incarnation.
 
 
 def lives_of(brokers: Mapping[int, BrokerImage]) -> Lives:
     return {each.id: each.log_life for each in brokers.values()}
 
 
-def whole_replicas(partition: PartitionImage, lives: Lives) -> frozenset[int]:
-    """Members of the ISR that are registered and have all that is committed."""
-    there = (each for each in partition.isr if each in lives)
+def whole_replicas(partition: PartitionImage, incarnations: Lives) -> frozenset[int]:
+    """Return the registered ISR members that are known to have all committed records."""
+    registered = (each for each in partition.isr if each in incarnations)
     if not is_open(partition):
-        return frozenset(there)
+        return frozenset(registered)
     return frozenset(
         each
-        for each in there
-        if partition.whole.get(each, LOST_LIFE) == lives[each] and each not in partition.lost
+        for each in registered
+        if partition.whole.get(each, LOST_LIFE) == incarnations[each] and each not in partition.lost
     )
 
 
 def is_open(partition: PartitionImage) -> bool:
-    """Whether a look at the logs says more than the ISR: there is a choice, or nobody knows what the only log holds. A
-    replica that has left the ISR may still have what the last one in it has lost.
+    """Return whether the ISR alone is not enough to choose a leader.
+
+    This is the case if there are several replicas, because even one outside the ISR may have records that the last
+    member has lost. It is also the case if the only log is known to be lost.
     """
     return len(partition.replicas) > 1 or partition.lost.keys() >= {*partition.isr}
 
 
-def awaits_comparison(partition: PartitionImage, lives: Lives) -> bool:
-    """Whether the partition waits for a look at its logs: members of the ISR are back, and none of them is whole."""
+def awaits_comparison(partition: PartitionImage, incarnations: Lives) -> bool:
+    """Return whether the partition waits for a log comparison (rule 2)."""
     return (
         partition.leader == NO_LEADER
-        and not lives.keys().isdisjoint(partition.isr)
-        and not whole_replicas(partition, lives)
+        and not incarnations.keys().isdisjoint(partition.isr)
+        and not whole_replicas(partition, incarnations)
     )
 
 
-def is_undecided(partition: PartitionImage, lives: Lives) -> bool:
-    """Whether the ISR has members that are gone, or are not whole, and stay in it until another one is known to live."""
-    return partition.leader in lives and len(whole_replicas(partition, lives)) < len(partition.isr)
+def is_undecided(partition: PartitionImage, incarnations: Lives) -> bool:
+    """Return whether the ISR keeps members that are not intact until another member responds (invariant 4)."""
+    return partition.leader in incarnations and len(whole_replicas(partition, incarnations)) < len(
+        partition.isr
+    )
 
 
 def elect_leader(
     partition: PartitionImage,
-    lives: Lives,
+    incarnations: Lives,
     restarted: Collection[int] = NOBODY,
-    answering: Collection[int] = NOBODY,
+    responsive: Collection[int] = NOBODY,
     eligible: Collection[int] = (),
     unclean: bool = False,
 ) -> PartitionImage:
-    """The partition as it should be with these brokers registered; the same object if nothing changes.
+    """Return the partition with the leader and ISR that follow from the rules, or the same object if nothing changes.
 
-    restarted: brokers whose processes have died since the state was written. One of them that leads does so in a new epoch,
-    by which consumers learn that it may have lost what was not committed (KIP-320); others are preferred to it. answering:
-    those that are known to live. eligible, unclean: see the ways past the rule.
+    Args:
+        restarted: The brokers whose processes have restarted since the state was written. Other replicas are preferred.
+            If one of them stays the leader, it gets a new epoch, which tells consumers that uncommitted records may be
+            gone (KIP-320).
+        eligible: The replicas outside the ISR that have all committed records.
     """
-    whole = whole_replicas(partition, lives)
-    if not whole:
-        return _without_whole(partition, lives, eligible, unclean)
+    intact = whole_replicas(partition, incarnations)
+    if not intact:
+        return _elect_outside_isr(partition, incarnations, eligible, unclean)
     isr = partition.isr
-    if not whole.isdisjoint(answering):
-        isr = tuple(each for each in isr if each in whole)
+    if not intact.isdisjoint(responsive):
+        isr = tuple(each for each in isr if each in intact)
     leader = partition.leader
-    if leader not in whole or leader in restarted:
+    if leader not in intact or leader in restarted:
         leader = max(
-            (each for each in partition.replicas if each in whole),
-            key=lambda each: (each in answering, each not in restarted),  # the first replica of the best ones
+            (each for each in partition.replicas if each in intact),
+            key=lambda each: (each in responsive, each not in restarted),  # Ties go to the first replica.
         )
     elif isr == partition.isr:
         return partition
-    return changed_state(partition, leader, isr, lives)
+    return changed_state(partition, leader, isr, incarnations)
 
 
-def _without_whole(
-    partition: PartitionImage, lives: Lives, eligible: Collection[int], unclean: bool
+def _elect_outside_isr(
+    partition: PartitionImage, incarnations: Lives, eligible: Collection[int], unclean: bool
 ) -> PartitionImage:
-    """The partition while no member of the ISR can lead."""
-    leader = next((each for each in partition.replicas if each in eligible and each in lives), NO_LEADER)
+    """Apply the two exceptions to the rules, or leave the partition without a leader."""
+    leader = next(
+        (each for each in partition.replicas if each in eligible and each in incarnations), NO_LEADER
+    )
     if leader != NO_LEADER:
-        return changed_state(partition, leader, (leader,), lives)
-    if unclean and lives.keys().isdisjoint(partition.isr):
-        left = (each for each in partition.replicas if each in lives and each not in partition.lost)
-        leader = next(left, NO_LEADER)
+        return changed_state(partition, leader, (leader,), incarnations)
+    if unclean and incarnations.keys().isdisjoint(partition.isr):
+        candidates = (
+            each for each in partition.replicas if each in incarnations and each not in partition.lost
+        )
+        leader = next(candidates, NO_LEADER)
         if leader != NO_LEADER:
-            return changed_state(partition, leader, (leader,), lives)._replace(leader_recovery_state=1)
+            return changed_state(partition, leader, (leader,), incarnations)._replace(leader_recovery_state=1)
     return partition if partition.leader == NO_LEADER else without_leader(partition, partition.isr)
 
 
 def changed_state(
-    partition: PartitionImage, leader: int, isr: tuple[int, ...], lives: Lives
+    partition: PartitionImage, leader: int, isr: tuple[int, ...], incarnations: Lives
 ) -> PartitionImage:
-    """The partition in a new leader epoch. Who comes into the ISR is registered; whoever is in it stays there as he was."""
+    """Return the partition in a new leader epoch. Replicas that join the ISR must be registered."""
     return partition._replace(
         leader=leader,
         leader_epoch=partition.leader_epoch + 1,
@@ -134,20 +152,24 @@ def changed_state(
         partition_epoch=partition.partition_epoch + 1,
         lost=NOTHING,
         heard=None,
-        whole=lives_in(partition, isr, lives),
+        whole=lives_in(partition, isr, incarnations),
     )
 
 
-def lives_in(partition: PartitionImage, isr: Collection[int], lives: Lives) -> Lives:
-    """`PartitionImage.whole` with this ISR in place of the partition's."""
+def lives_in(partition: PartitionImage, isr: Collection[int], incarnations: Lives) -> Lives:
+    """Return the incarnations to store with a new ISR. Existing members keep theirs, and new members get their current
+    one.
+    """
     return {
-        each: partition.whole.get(each, LOST_LIFE) if each in partition.isr else lives.get(each, LOST_LIFE)
+        each: partition.whole.get(each, LOST_LIFE)
+        if each in partition.isr
+        else incarnations.get(each, LOST_LIFE)
         for each in isr
     }
 
 
 def without_leader(partition: PartitionImage, isr: tuple[int, ...]) -> PartitionImage:
-    """The partition while it waits for somebody. The ISR may become smaller."""
+    """Return the partition in a new leader epoch without a leader."""
     return partition._replace(
         leader=NO_LEADER,
         leader_epoch=partition.leader_epoch + 1,
@@ -156,9 +178,13 @@ def without_leader(partition: PartitionImage, isr: tuple[int, ...]) -> Partition
     )
 
 
-def led_by(partition: PartitionImage, leader: int, lives: Lives, last_epoch: int = -1) -> PartitionImage:
-    """By this replica alone, since its log goes on furthest. The others come back by following it. last_epoch: of its last
-    record; the znodes may know less, and a leader that began below would have no followers.
+def led_by(
+    partition: PartitionImage, leader: int, incarnations: Lives, last_epoch: int = -1
+) -> PartitionImage:
+    """Return the partition with the winner of a log comparison as its leader and only ISR member.
+
+    `last_epoch` is the latest epoch in the compared logs, which may be later than the one in the metadata. The new
+    epoch is greater than both, because no replica would follow a leader with an older epoch.
     """
-    known = partition._replace(isr=(), leader_epoch=max(partition.leader_epoch, last_epoch))
-    return changed_state(known, leader, (leader,), lives)
+    emptied = partition._replace(isr=(), leader_epoch=max(partition.leader_epoch, last_epoch))
+    return changed_state(emptied, leader, (leader,), incarnations)

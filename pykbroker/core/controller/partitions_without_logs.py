@@ -1,20 +1,24 @@
-"""What becomes of a partition when a replica's log is gone, or is an older one.
+"""Partition changes when a replica's log is missing or outdated. leader_election.py defines the terms.
 
-Theory of operation. An ISR says who has all that is committed. A broker that comes back without a log, because its disk was
-replaced or is a copy, is in the ISR all the same if everybody was away: elected, it would have the others cut their logs to
-its own. So it takes itself out before it registers (server/znode_recovery/lost_logs.py), in the partition's state, which
-every controller reads before it elects, Apache Kafka's too. It comes in again as every follower does. It also strikes itself
-from the note of those that may lead besides the ISR (eligible_leaders.py): the life of its other logs may go on.
+A broker may return without a log because its disk was replaced or restored from a copy. If all replicas were down, it
+is still in the ISR, and if it were elected, the others would truncate their logs to match it. So before it registers,
+it removes itself from the ISR in the partition state (server/znode_recovery/lost_logs.py). Every controller, including
+Kafka's, reads that state before an election. The broker rejoins the ISR like any follower. It also removes itself from
+the eligible leader replicas (eligible_leaders.py), because its other logs may keep their incarnation.
 
-If it was the last one in sync, the ISR is empty then: nobody is known to have everything, and the partition waits. The state
-notes whose logs are lost, in a field of ours, until somebody leads. There are three ways on:
+If it was the last member, the ISR is now empty: no replica is known to have all committed records, so the partition
+waits. Until there is a leader again, a field that pykbroker adds to the state lists the brokers whose logs are lost.
+The wait ends in one of three ways:
 
-    the disk comes back        its run was the last before the loss, and nobody has led since: its log is the one in sync
-    an unclean election        takes a replica whose log is not lost, if there is one
-    all replicas have lost it  then there is nothing to wait for: the one that has most leads (log_comparison.py)
+1. The original disk returns. If it is from the last run before the loss and there was no leader since, its log is in
+   sync.
+2. An unclean election chooses a replica whose log is not lost, if there is one.
+3. All replicas report their logs as lost. There is nothing left to wait for, so the most complete log wins
+   (log_comparison.py).
 
-A log that is missing may also never have been made: its broker was killed just then, and perhaps all of them were. Such a
-broker stays in the ISR, and strikes only the life of that one log. So others lead if they can, or logs are compared.
+A missing log may also never have been created, because its broker, or every broker, was killed at that moment. Such a
+broker stays in the ISR and only clears its incarnation for that partition. Another member then leads if it is intact,
+and otherwise the logs are compared.
 """
 
 from __future__ import annotations
@@ -24,19 +28,23 @@ from pykbroker.core.controller.leader_election import LOST_LIFE, Lives, whole_re
 
 
 def was_led(partition: PartitionImage) -> bool:
-    """Whether anything can have been written to it."""
+    """Return whether the partition has ever had a leader, and so may have records."""
     return partition.leader != NO_LEADER or partition.leader_epoch > 0
 
 
-def without_log(partition: PartitionImage, broker_id: int, run: int, lives: Lives) -> PartitionImage:
-    """The partition when the broker, which is about to register, has not the log that it had; the same object if nothing
-    changes. run: the number of its last run.
+def without_log(partition: PartitionImage, broker_id: int, run: int, incarnations: Lives) -> PartitionImage:
+    """Return the partition after a broker that is about to register has lost its log, or the same object if nothing
+    changes.
+
+    `run` is the number of the broker's last run.
     """
     if partition.replicas == (broker_id,) or not was_led(partition):
-        return partition  # nobody else could lead; or there was nothing to lose
+        return partition  # No other replica could lead, or there was nothing to lose.
     isr = tuple(each for each in partition.isr if each != broker_id)
-    eligible = _not_eligible(partition.eligible, broker_id)
-    if partition.leader in whole_replicas(partition, lives):  # it knows who keeps up
+    eligible = _without_eligible(partition.eligible, broker_id)
+    if partition.leader in whole_replicas(
+        partition, incarnations
+    ):  # That leader knows which followers are in sync.
         if (isr, eligible) == (partition.isr, partition.eligible):
             return partition
         return partition._replace(isr=isr, eligible=eligible, partition_epoch=partition.partition_epoch + 1)
@@ -49,26 +57,30 @@ def without_log(partition: PartitionImage, broker_id: int, run: int, lives: Live
 
 
 def without_life(partition: PartitionImage, broker_id: int) -> PartitionImage:
-    """The partition when the broker has no log of it, and may never have had one; the same object if nothing changes."""
-    eligible = _not_eligible(partition.eligible, broker_id)
-    whole = {each: LOST_LIFE if each == broker_id else life for each, life in partition.whole.items()}
-    if partition.replicas == (broker_id,) or (whole, eligible) == (partition.whole, partition.eligible):
+    """Return the partition after a broker found no log and may never have had one, or the same object if nothing changes."""
+    eligible = _without_eligible(partition.eligible, broker_id)
+    isr_incarnations = {
+        each: LOST_LIFE if each == broker_id else incarnation for each, incarnation in partition.whole.items()
+    }
+    if partition.replicas == (broker_id,) or (isr_incarnations, eligible) == (
+        partition.whole,
+        partition.eligible,
+    ):
         return partition
-    return partition._replace(whole=whole, eligible=eligible, partition_epoch=partition.partition_epoch + 1)
+    return partition._replace(
+        whole=isr_incarnations, eligible=eligible, partition_epoch=partition.partition_epoch + 1
+    )
 
 
-def _not_eligible(eligible: Eligible | None, broker_id: int) -> Eligible | None:
-    """Without that broker, whose other logs may live on."""
+def _without_eligible(eligible: Eligible | None, broker_id: int) -> Eligible | None:
     if eligible is None or broker_id not in eligible.lives:
         return eligible
-    left = {each: life for each, life in eligible.lives.items() if each != broker_id}
-    return eligible._replace(lives=left) if left else None
+    remaining = {each: incarnation for each, incarnation in eligible.lives.items() if each != broker_id}
+    return eligible._replace(lives=remaining) if remaining else None
 
 
 def with_former_log(partition: PartitionImage, broker_id: int, run: int) -> PartitionImage:
-    """The partition when the broker comes back with a log of an earlier run; the same object if that is not the one that was
-    in sync last.
-    """
+    """Put a broker back into the empty ISR if it returns with the log that was lost. Otherwise return the same object."""
     if partition.isr or partition.leader != NO_LEADER or partition.lost.get(broker_id) != run:
         return partition
     return without_leader(partition, (broker_id,))._replace(lost=NOTHING)

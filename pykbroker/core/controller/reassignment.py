@@ -1,8 +1,8 @@
-"""Moving a partition to other brokers (KIP-455): what each step makes of it.
+"""The steps of a partition reassignment (KIP-455).
 
-The partition itself says that it moves: `replicas` are all brokers that hold it for now, those that are to have it first;
-`adding` are those that come, `removing` those that go. It stays so until every replica that is to have it is in sync, and
-then the others are let go in one step. A move can be turned to other brokers, or back, at any time before that.
+During a reassignment, `replicas` lists the target replicas first and then those that will be removed. `adding` and
+`removing` list the difference. When every target replica is in sync, the others are removed in one step. Until then the
+reassignment can be changed or cancelled.
 
 Kafka counterparts: ReplicaAssignment, KafkaController.onPartitionReassignment.
 """
@@ -24,106 +24,115 @@ def is_moving(partition: PartitionImage) -> bool:
 
 
 def placement(partition: PartitionImage) -> tuple[Replicas, Replicas, Replicas]:
-    """What stands on the topic itself."""
+    """Return the part of the partition's state that is stored in the topic's znode."""
     return partition.replicas, partition.adding, partition.removing
 
 
 def target(partition: PartitionImage) -> Replicas:
-    """Who is to have it in the end."""
     return tuple(each for each in partition.replicas if each not in partition.removing)
 
 
 def plan_move(
-    image: ClusterImage, topic: str, index: int, wanted: Replicas | None, resize: bool
+    image: ClusterImage, topic: str, index: int, requested: Replicas | None, allow_resize: bool
 ) -> PartitionImage:
-    """The partition on its way to these replicas, or there; the same object if nothing changes.
+    """Start, change or cancel a reassignment. Return the new partition, or the same object if nothing changes.
 
-    wanted: None to call off a move. resize: it may get more or fewer replicas than it has.
+    Args:
+        requested: The target replicas, or None to cancel.
+        allow_resize: The replication factor may change.
 
-    Raises: UNKNOWN_TOPIC_OR_PARTITION, NO_REASSIGNMENT_IN_PROGRESS, INVALID_REPLICA_ASSIGNMENT, INVALID_REPLICATION_FACTOR.
+    Raises:
+        ApiError: UNKNOWN_TOPIC_OR_PARTITION, NO_REASSIGNMENT_IN_PROGRESS, INVALID_REPLICA_ASSIGNMENT or
+            INVALID_REPLICATION_FACTOR.
     """
     partition = image.partition(topic, index)
     if partition is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
-    before = tuple(each for each in partition.replicas if each not in partition.adding)
-    if wanted is None:
+    original = tuple(each for each in partition.replicas if each not in partition.adding)
+    if requested is None:
         if not is_moving(partition):
             raise ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
-        wanted = before
+        requested = original
     else:
-        check_target(image, wanted, before)
-        if not resize and len(wanted) != len(before):
+        check_target(image, requested, original)
+        if not allow_resize and len(requested) != len(original):
             raise ApiError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                f"The replication factor would change from {len(before)} to {len(wanted)}, which is not allowed.",
+                f"The replication factor would change from {len(original)} to {len(requested)}, which is not allowed.",
             )
-    replicas = tuple(dict.fromkeys([*wanted, *before]))
-    adding = tuple(each for each in replicas if each not in before)
-    removing = tuple(each for each in before if each not in wanted)
+    replicas = tuple(dict.fromkeys([*requested, *original]))
+    adding = tuple(each for each in replicas if each not in original)
+    removing = tuple(each for each in original if each not in requested)
     if (replicas, adding, removing) == placement(partition):
         return partition
-    lives = lives_of(image.brokers)
-    if not is_open(partition):  # nobody has noted the life of a log that was the only one
-        partition = partition._replace(whole={each: lives.get(each, LOST_LIFE) for each in partition.isr})
-    moving = held_by(partition._replace(replicas=replicas, adding=adding, removing=removing), lives)
-    if moving is None:
+    incarnations = lives_of(image.brokers)
+    if not is_open(partition):  # No incarnation is stored for an only replica.
+        partition = partition._replace(
+            whole={each: incarnations.get(each, LOST_LIFE) for each in partition.isr}
+        )
+    reassigning = held_by(
+        partition._replace(replicas=replicas, adding=adding, removing=removing), incarnations
+    )
+    if reassigning is None:
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            "None of the replicas that would be left is in sync. Wait until one is.",
+            "None of the remaining replicas is in sync. Wait until one is, and try again.",
         )
-    return moving._replace(
+    return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1
     )
 
 
-def check_target(image: ClusterImage, wanted: Replicas, before: Replicas) -> None:
-    """Raises: INVALID_REPLICA_ASSIGNMENT."""
-    # Among more there is one twice, or one that is not there.
-    wanted = wanted[: len(image.brokers) + len(before) + 1]
+def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -> None:
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `requested` is a valid list of target replicas."""
+    # A list of this length already contains a duplicate or an unknown broker.
+    requested = requested[: len(image.brokers) + len(original) + 1]
     reason = None
-    if not wanted:
+    if not requested:
         reason = "Empty replica list specified in partition reassignment."
-    elif len(set(wanted)) != len(wanted):
-        reason = f"Duplicate replica ids in partition reassignment replica list: {list(wanted)}"
-    elif min(wanted) < 0:
-        reason = f"Invalid broker id in replica list: {min(wanted)}"
-    elif dead := [each for each in wanted if each not in image.brokers and each not in before]:
-        reason = (
-            f"Replica assignment has brokers that are not alive: {dead}; alive are {sorted(image.brokers)}"
-        )
+    elif len(set(requested)) != len(requested):
+        reason = f"Duplicate replica ids in partition reassignment replica list: {list(requested)}"
+    elif min(requested) < 0:
+        reason = f"Invalid broker id in replica list: {min(requested)}"
+    elif dead := [each for each in requested if each not in image.brokers and each not in original]:
+        reason = f"Replica assignment has brokers that are not alive: {dead}; the live brokers are {sorted(image.brokers)}"
     elif cordoned := [
-        each for each in wanted if each not in before and is_cordoned(image, image.brokers[each])
+        each for each in requested if each not in original and is_cordoned(image, image.brokers[each])
     ]:
         reason = f"Replica assignment has brokers whose log directories are all cordoned: {cordoned}"
     if reason is not None:
         raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, reason)
 
 
-def arrived(partition: PartitionImage, lives: Lives, answering: Collection[int]) -> PartitionImage:
-    """The partition with its new replicas alone, if all of them have everything and are known to live; else the same object.
+def arrived(partition: PartitionImage, incarnations: Lives, responsive: Collection[int]) -> PartitionImage:
+    """Complete the reassignment if all target replicas are intact and responsive. Otherwise return the same object.
 
-    While nobody leads, one that is to go may be the only one that has everything.
+    A partition without a leader is not completed, because a replica that would be removed may be the only one with all
+    records.
     """
     replicas = target(partition)
     if not is_moving(partition) or partition.leader == NO_LEADER:
         return partition
-    if not whole_replicas(partition, lives).intersection(answering).issuperset(replicas):
+    if not whole_replicas(partition, incarnations).intersection(responsive).issuperset(replicas):
         return partition
-    alone = held_by(partition._replace(replicas=replicas, adding=(), removing=()), lives)
-    if alone is None or alone.leader == NO_LEADER:
+    completed = held_by(partition._replace(replicas=replicas, adding=(), removing=()), incarnations)
+    if completed is None or completed.leader == NO_LEADER:
         return partition
-    return alone._replace(
+    return completed._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1
     )
 
 
-def held_by(partition: PartitionImage, lives: Lives) -> PartitionImage | None:
-    """ISR and leader are among the replicas; None if no replica is in sync. What has no leader gets none by a move."""
+def held_by(partition: PartitionImage, incarnations: Lives) -> PartitionImage | None:
+    """Restrict the ISR and the leader to `replicas`, or return None if no ISR member remains.
+
+    A partition without a leader does not get one here.
+    """
     isr = tuple(each for each in partition.isr if each in partition.replicas)
     if not isr:
         return None
     leader = partition.leader
     if leader not in (NO_LEADER, *isr):
-        whole = whole_replicas(partition, lives)
-        leader = next((each for each in partition.replicas if each in whole), NO_LEADER)
+        intact = whole_replicas(partition, incarnations)
+        leader = next((each for each in partition.replicas if each in intact), NO_LEADER)
     return partition._replace(isr=isr, leader=leader)

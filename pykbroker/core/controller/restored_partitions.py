@@ -1,14 +1,17 @@
-"""What becomes of a partition when its znodes are older than its logs.
+"""Metadata recovery for one partition: rebuilding its ISR and leader epoch from the replicas' logs.
 
-Theory of operation. The znodes were lost, or put back from a copy. Who was in sync when the copy was made may lack records
-now, and a leader epoch may be given out that has been there. So nothing counts that the znodes say of who may lead, and the
-logs are heard: each broker says in the partition's state, in a field of ours, how far its log goes, before it registers.
-When the last replica has done so, those whose logs go furthest are the ISR: by leader epoch first, then by length, as one
-that goes on in a later epoch has all that was committed before. The new epoch lies far above all that the logs know, since
-there may have been others in which nobody wrote anything, and clients remember them.
+The metadata was lost or restored from a backup. A replica that was in sync at the time of the backup may lack records
+now, and a leader epoch could be assigned twice. So the stored leader and ISR are discarded:
 
-Where acks=all means several replicas (min.insync.replicas on the topic), as many may be missing as cannot have had something
-for themselves. Partitions wait for the others without a leader; an unclean election ends that.
+1. Before it registers, each broker reports the end of its log in a field that pykbroker adds to the partition state.
+2. When the last replica has reported, the replicas with the most complete logs become the ISR. Logs are compared by
+   leader epoch and then by end offset, because a log with a later epoch has all records that were committed before it.
+3. The new leader epoch is far above any epoch in the logs. There may have been epochs without records, and clients
+   remember them.
+
+If the topic sets `min.insync.replicas` to n, up to n - 1 reports may be missing, because so few replicas cannot have
+committed a record among themselves. Otherwise the partition waits without a leader, until the reports arrive or an
+unclean election ends the wait.
 """
 
 from __future__ import annotations
@@ -23,12 +26,17 @@ EPOCHS_SKIPPED = 1000
 NO_LOG = (-1, -1)
 
 Heard = Mapping[int, tuple[int, int]]
-"""By broker: leader epoch of its last record, and the offset behind it; NO_LOG if it has no log of the partition."""
+"""By broker: the leader epoch of its last record and its log end offset, or NO_LOG."""
 
 
 class LogTestimony(NamedTuple):
-    """What one broker says. log: see Heard. latest_epoch: the latest that its log has heard of, -1 if none. is_sure: it has
-    found out itself that the znodes are older. life: of the log (leader_election.py).
+    """One broker's report about its log of a partition.
+
+    Attributes:
+        log: See `ReportedLogEnds`.
+        latest_epoch: The latest leader epoch that the log knows, or -1.
+        is_sure: The broker has detected by itself that the metadata is outdated.
+        incarnation: See leader_election.py.
     """
 
     broker_id: int
@@ -39,57 +47,66 @@ class LogTestimony(NamedTuple):
 
 
 def unheard(partition: PartitionImage) -> PartitionImage:
-    """The partition while all of its replicas are still to be heard."""
+    """Return the partition without a leader or an ISR, waiting for the reports of all replicas."""
     return without_leader(partition, ())._replace(whole=NOTHING, eligible=None)
 
 
 def heard(
     partition: PartitionImage,
-    before: Heard,
-    said: LogTestimony,
+    earlier: Heard,
+    report: LogTestimony,
     live: Collection[int],
     min_isr: int = 1,
     leader_end: int | None = None,
 ) -> tuple[PartitionImage, Heard | None]:
-    """The partition after a broker has spoken, and who was heard; None if that is enough. live: brokers that are registered;
-    they cannot speak any more. leader_end: of the log of one that leads, and has known of no loss; None if it has.
+    """Apply one report. Return the partition, and the reports so far or None if no more are needed.
+
+    Args:
+        live: The registered brokers, which can no longer report.
+        leader_end: The log end offset of a current leader that has not noticed the metadata loss, or None.
     """
-    broker_id = said.broker_id
+    broker_id = report.broker_id
     replicas = partition.replicas
-    if broker_id not in replicas and said.log != NO_LOG:
+    if broker_id not in replicas and report.log != NO_LOG:
         replicas = (*replicas, broker_id)
-    version = partition.partition_epoch + 1
-    partition = partition._replace(replicas=replicas, partition_epoch=version, eligible=None)
+    partition_epoch = partition.partition_epoch + 1
+    partition = partition._replace(replicas=replicas, partition_epoch=partition_epoch, eligible=None)
     if partition.leader in live and not (
-        is_refuted(partition, said) or falls_short(partition, said, leader_end)
+        is_refuted(partition, report) or falls_short(partition, report, leader_end)
     ):
         return partition._replace(isr=tuple(each for each in partition.isr if each != broker_id)), None
-    epoch = max(partition.leader_epoch, said.latest_epoch + EPOCHS_SKIPPED)
-    now = {**before, broker_id: said.log}
-    lives = {each: partition.whole[each] for each in before if each in partition.whole}
+    epoch = max(partition.leader_epoch, report.latest_epoch + EPOCHS_SKIPPED)
+    reported = {**earlier, broker_id: report.log}
+    incarnations = {each: partition.whole[each] for each in earlier if each in partition.whole}
     partition = partition._replace(
-        leader=NO_LEADER, leader_epoch=epoch, whole={**lives, broker_id: said.life}
+        leader=NO_LEADER, leader_epoch=epoch, whole={**incarnations, broker_id: report.life}
     )
-    missing = [each for each in replicas if each not in now and each not in live]
-    most = max(now.values())
-    if len(missing) >= min_isr or (missing and most == NO_LOG):
-        return partition._replace(isr=()), now
-    return partition._replace(isr=tuple(each for each in replicas if now.get(each) == most)), None
+    missing = [each for each in replicas if each not in reported and each not in live]
+    best_end = max(reported.values())
+    if len(missing) >= min_isr or (missing and best_end == NO_LOG):
+        return partition._replace(isr=()), reported
+    return partition._replace(isr=tuple(each for each in replicas if reported.get(each) == best_end)), None
 
 
-def is_refuted(partition: PartitionImage, said: LogTestimony) -> bool:
-    """Does a log know a later leader than the one that the znodes name? That one has begun too early, with less than others
-    have. Without a loss no log knows a later epoch than the znodes, but a follower's knows the same.
+def is_refuted(partition: PartitionImage, report: LogTestimony) -> bool:
+    """Return whether the report shows a later leader than the current one, which then started too early and lacks
+    records.
+
+    Without a metadata loss, no log knows a later epoch than the metadata, but a follower's log knows the same epoch. So
+    an equal epoch counts only if the reporting broker is sure of the loss.
     """
-    return said.latest_epoch > partition.leader_epoch - said.is_sure
+    return report.latest_epoch > partition.leader_epoch - report.is_sure
 
 
-def falls_short(partition: PartitionImage, said: LogTestimony, leader_end: int | None) -> bool:
-    """Has a leader less than others, that was put back from a copy together with the znodes? It begins where they are, or
-    later, so it is the length that tells. Who was elected after a hearing is far above.
+def falls_short(partition: PartitionImage, report: LogTestimony, leader_end: int | None) -> bool:
+    """Return whether the leader was restored from a backup together with the metadata and has fewer records than the
+    reporter.
+
+    The epoch of such a leader is at least that of the metadata, so only the end offset reveals it. A leader that was
+    elected after a recovery has a far higher epoch and is exempt.
     """
     return (
         leader_end is not None
-        and said.log[1] > leader_end
-        and partition.leader_epoch < said.latest_epoch + EPOCHS_SKIPPED
+        and report.log[1] > leader_end
+        and partition.leader_epoch < report.latest_epoch + EPOCHS_SKIPPED
     )

@@ -1,8 +1,9 @@
-"""Deciding on new topics and new partitions: what is refused and why, and what the topic will be.
+"""Validation and planning of new topics and new partitions.
 
-Pure: the image says what there is, randomness comes in as `draw`, the check of configurations as a function. The order of
-the rules is that of Kafka's controller (ReplicationControlManager), so that a request that is wrong in two ways gets the
-same code there and here.
+The functions are pure: the caller passes in the image, the random numbers and the configuration check. The checks run
+in the same order as in Kafka, so a request with two errors gets the same error code.
+
+Kafka counterpart: ReplicationControlManager.
 """
 
 from __future__ import annotations
@@ -23,15 +24,18 @@ from wire.errors import ErrorCode
 
 USE_DEFAULT = -1
 
-# Each partition costs files and memory on every replica, and a request of a few bytes may ask for two billion: Kafka 4 has
-# the same limit on the new partitions of one request, and the same code for it.
+# Each partition costs files and memory on every replica, and a tiny request can ask for two billion. Kafka 4 has the same
+# limit and the same error code.
 MAX_NEW_PARTITIONS_PER_REQUEST = 10_000
 
 
 class NewTopic(NamedTuple):
-    """A topic as asked for. partitions, replication_factor: -1 for the broker's default (KIP-464).
+    """A requested topic. A partition count or replication factor of -1 selects the broker's default (KIP-464).
 
-    assignments: (partition, broker ids) as sent, empty to let the controller choose. config: as sent, None is a null value.
+    Attributes:
+        assignments: Pairs of a partition index and its broker IDs. If this is empty, the controller assigns the
+            replicas.
+        config: The configuration as it was sent, with None for a null value.
     """
 
     name: str
@@ -42,42 +46,48 @@ class NewTopic(NamedTuple):
 
 
 class NewPartitions(NamedTuple):
-    """More partitions as asked for. count: how many there shall be in all.
+    """A request to increase a topic's partition count to `count`.
 
-    assignments: broker ids for each added partition; None to let the controller choose.
+    Attributes:
+        assignments: The broker IDs for each added partition, or None to let the controller assign them.
     """
 
     name: str
-    count: int  # type: ignore[assignment]  # hides tuple.count, which nobody wants here
+    count: int  # type: ignore[assignment]  # This hides tuple.count.
     assignments: Sequence[Replicas] | None = None
 
 
 class Defaults(NamedTuple):
-    """What -1 stands for: num.partitions and default.replication.factor. behavior: of the emulated release."""
+    """The values of `num.partitions` and `default.replication.factor`, and the behavior of the emulated release."""
 
     partitions: int
     replication_factor: int
     behavior: Behavior = NATIVE
 
     def asked(self, topic: NewTopic) -> int:
-        """How many partitions the topic asks for."""
         if topic.assignments:
             return len(topic.assignments)
         return self.partitions if topic.partitions == USE_DEFAULT else max(topic.partitions, 0)
 
 
 CheckConfig = Callable[[Mapping[str, str | None]], dict[str, str]]
-"""Gives what is stored. Raises: ApiError INVALID_CONFIG."""
-Draw = Callable[[int], int]  # a random number below its argument
+"""Returns the configuration to store, or raises INVALID_CONFIG."""
+Draw = Callable[[int], int]  # Returns a random number below its argument.
 
 
 def plan_topic(
-    image: ClusterImage, topic: NewTopic, defaults: Defaults, topic_id: bytes, draw: Draw, check: CheckConfig
+    image: ClusterImage,
+    topic: NewTopic,
+    defaults: Defaults,
+    topic_id: bytes,
+    random_below: Draw,
+    check: CheckConfig,
 ) -> TopicImage:
-    """The topic that is to be created.
+    """Validate a requested topic, and return the topic to create.
 
-    Raises: INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_CONFIG, INVALID_REQUEST, INVALID_PARTITIONS,
-    INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT.
+    Raises:
+        ApiError: INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_CONFIG, INVALID_REQUEST, INVALID_PARTITIONS,
+            INVALID_REPLICATION_FACTOR or INVALID_REPLICA_ASSIGNMENT.
     """
     if (
         defaults.behavior.checks_partition_count_first
@@ -90,14 +100,14 @@ def plan_topic(
     if topic.assignments:
         replicas = _manual_replicas(image, topic)
     else:
-        replicas = _chosen_replicas(image, topic, defaults, draw)
-    lives = lives_of(image.brokers)
-    partitions = tuple(new_partition(index, each, lives) for index, each in enumerate(replicas))
+        replicas = _automatic_replicas(image, topic, defaults, random_below)
+    incarnations = lives_of(image.brokers)
+    partitions = tuple(new_partition(index, each, incarnations) for index, each in enumerate(replicas))
     return TopicImage(topic.name, topic_id, partitions, config)
 
 
 def check_name(image: ClusterImage, name: str) -> None:
-    """Raises: INVALID_TOPIC_EXCEPTION, INVALID_REQUEST, TOPIC_ALREADY_EXISTS."""
+    """Raise INVALID_TOPIC_EXCEPTION, INVALID_REQUEST or TOPIC_ALREADY_EXISTS if a new topic cannot have this name."""
     invalid = invalid_topic_name(name)
     if invalid is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
@@ -108,7 +118,7 @@ def check_name(image: ClusterImage, name: str) -> None:
     if name in image.unreadable:
         raise ApiError(
             ErrorCode.TOPIC_ALREADY_EXISTS,
-            f"Topic '{name}' already exists, but {topic_path(name)} cannot be read: mend that znode, or delete the topic.",
+            f"Topic '{name}' already exists, but {topic_path(name)} cannot be read: fix that znode, or delete the topic.",
         )
     other = image.colliding_topic(name)
     if other is not None:
@@ -120,20 +130,22 @@ def check_name(image: ClusterImage, name: str) -> None:
 
 
 def check_capitals(known: dict[str, str], name: str) -> None:
-    """For a file system that takes `Events` and `events` for one name. known: names of topics by their small letters, which
-    gets this one. Raises: INVALID_TOPIC_EXCEPTION.
+    """Raise INVALID_TOPIC_EXCEPTION if another topic's name differs only in case, for case-insensitive file systems.
+
+    `known` maps lower-case names to topic names, and this name is added to it.
     """
     other = known.setdefault(name.lower(), name)
     if other != name:
         raise ApiError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
-            f"Topic '{name}' collides with topic '{other}': on this broker's disk their logs would have the same name, since"
-            " capital letters make no difference there, as on most disks of Windows and macOS. Choose a name that differs in"
-            " more than these.",
+            f"Topic '{name}' collides with topic '{other}': this broker's file system is case-insensitive, as is usual on"
+            " Windows and macOS, so their logs would share a directory. Choose a name that differs in more than case.",
         )
 
 
-def _chosen_replicas(image: ClusterImage, topic: NewTopic, defaults: Defaults, draw: Draw) -> list[Replicas]:
+def _automatic_replicas(
+    image: ClusterImage, topic: NewTopic, defaults: Defaults, random_below: Draw
+) -> list[Replicas]:
     factor, count = topic.replication_factor, topic.partitions
     if factor != USE_DEFAULT and factor <= 0:
         raise ApiError(
@@ -145,7 +157,7 @@ def _chosen_replicas(image: ClusterImage, topic: NewTopic, defaults: Defaults, d
         image,
         defaults.partitions if count == USE_DEFAULT else count,
         defaults.replication_factor if factor == USE_DEFAULT else factor,
-        draw,
+        random_below,
         defaults.behavior,
     )
 
@@ -166,15 +178,15 @@ def _spread(
     behavior: Behavior,
     first_partition: int = 0,
 ) -> list[Replicas]:
-    """Replicas on brokers that are there; those that are away get some only where these are too few.
+    """Assign replicas to live brokers, and to offline brokers only if there are too few live ones.
 
-    start: at which of so many brokers it begins. Raises: INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR.
+    `start` picks a starting position below its argument.
     """
     racks = racks_for_new_partitions(image)
     missing = max(factor - len(racks), 0) if racks else 0
-    away = sorted(away_brokers(image)) if missing and behavior.assigns_offline_brokers else []
-    if missing > len(away):
-        missing = 0  # that is refused
+    offline = sorted(away_brokers(image)) if missing and behavior.assigns_offline_brokers else []
+    if missing > len(offline):
+        missing = 0  # `assign_replicas` rejects the replication factor.
     replicas = assign_replicas(
         racks,
         count,
@@ -185,18 +197,18 @@ def _spread(
         cordoned=len(image.brokers) - len(racks),
     )
     return [
-        (*each, *(away[(index + more) % len(away)] for more in range(missing)))
+        (*each, *(offline[(index + extra) % len(offline)] for extra in range(missing)))
         for index, each in enumerate(replicas)
     ]
 
 
 def away_brokers(image: ClusterImage) -> frozenset[int]:
-    """Brokers that have replicas, or logs of deleted topics, and are not registered now."""
-    held = chain(
+    """Return the unregistered brokers that have replicas, or logs of deleted topics."""
+    hosts = chain(
         (each.replicas for topic in image.topics.values() for each in topic.partitions),
         (each.holders for each in image.deleted.values()),
     )
-    return frozenset(chain.from_iterable(held)) - image.brokers.keys()
+    return frozenset(chain.from_iterable(hosts)) - image.brokers.keys()
 
 
 def _manual_replicas(image: ClusterImage, topic: NewTopic) -> list[Replicas]:
@@ -209,13 +221,13 @@ def _manual_replicas(image: ClusterImage, topic: NewTopic) -> list[Replicas]:
                 ErrorCode.INVALID_REQUEST,
                 f"A manual partition assignment was specified, but {name} was not set to -1.",
             )
-    takes_new, away = racks_for_new_partitions(image), away_brokers(image)
+    available, offline = racks_for_new_partitions(image), away_brokers(image)
     by_index: dict[int, Replicas] = {}
     factor: int | None = None
     for index, replicas in topic.assignments:
         if index in by_index:
             raise _bad_assignment(f"Found multiple manual partition assignments for partition {index}")
-        check_assignment(image, replicas, factor, takes_new, away)
+        check_assignment(image, replicas, factor, available, offline)
         factor = len(replicas)
         by_index[index] = replicas
     if any(index not in by_index for index in range(len(by_index))):
@@ -227,18 +239,20 @@ def check_assignment(
     image: ClusterImage,
     replicas: Replicas,
     replication_factor: int | None,
-    takes_new: Container[int],
-    away: Container[int],
+    available: Container[int],
+    offline: Container[int],
 ) -> None:
-    """takes_new: live brokers that are not cordoned. away: see `away_brokers`. Raises: INVALID_REPLICA_ASSIGNMENT."""
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `replicas` is valid. `available` are the live brokers that are not
+    cordoned.
+    """
     if not replicas:
         raise _bad_assignment("The manual partition assignment includes an empty replica list.")
     for position, broker in enumerate(replicas):
-        if broker not in image.brokers and broker not in away:
+        if broker not in image.brokers and broker not in offline:
             raise _bad_assignment(
                 f"The manual partition assignment includes broker {broker}, but no such broker is registered."
             )
-        if broker not in takes_new and broker not in away:
+        if broker not in available and broker not in offline:
             raise _bad_assignment(
                 f"The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
             )
@@ -248,7 +262,7 @@ def check_assignment(
             )
     if image.brokers.keys().isdisjoint(replicas):
         raise _bad_assignment(
-            f"The manual partition assignment includes only brokers that are away: {list(replicas)}. Name one that is there."
+            f"The manual partition assignment includes only offline brokers: {list(replicas)}. Include a live broker."
         )
     if replication_factor is not None and len(replicas) != replication_factor:
         raise _bad_assignment(
@@ -263,16 +277,17 @@ def _bad_assignment(message: str) -> ApiError:
 
 def plan_partitions(
     image: ClusterImage,
-    wanted: NewPartitions,
-    most: int = MAX_NEW_PARTITIONS_PER_REQUEST,
+    request: NewPartitions,
+    max_added: int = MAX_NEW_PARTITIONS_PER_REQUEST,
     behavior: Behavior = NATIVE,
 ) -> tuple[TopicImage, tuple[PartitionImage, ...]]:
-    """The topic as it will be, and the added partitions. most: how many may be added.
+    """Validate a request for at most `max_added` more partitions. Return the enlarged topic and the added partitions.
 
-    Raises: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS, INVALID_REPLICA_ASSIGNMENT, REASSIGNMENT_IN_PROGRESS,
-    POLICY_VIOLATION.
+    Raises:
+        ApiError: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS, INVALID_REPLICA_ASSIGNMENT, REASSIGNMENT_IN_PROGRESS
+            or POLICY_VIOLATION.
     """
-    name, count = wanted.name, wanted.count
+    name, count = request.name, request.count
     topic = image.topics.get(name)
     if topic is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
@@ -281,19 +296,19 @@ def plan_partitions(
             ErrorCode.REASSIGNMENT_IN_PROGRESS,
             f"A partition reassignment is in progress for the topic '{name}'. Try again when it is done.",
         )
-    have = len(topic.partitions)
-    if count == have:
-        raise ApiError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {have} partition(s).")
-    if count < have:
+    existing = len(topic.partitions)
+    if count == existing:
+        raise ApiError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {existing} partition(s).")
+    if count < existing:
         raise ApiError(
             ErrorCode.INVALID_PARTITIONS,
-            f"The topic {name} currently has {have} partition(s); {count} would not be an increase.",
+            f"The topic {name} currently has {existing} partition(s); {count} would not be an increase.",
         )
-    if count - have > most:
+    if count - existing > max_added:
         raise too_many_partitions()
-    replicas = _added_replicas(image, topic, count - have, wanted.assignments, behavior)
-    lives = lives_of(image.brokers)
-    added = tuple(new_partition(have + index, each, lives) for index, each in enumerate(replicas))
+    replicas = _added_replicas(image, topic, count - existing, request.assignments, behavior)
+    incarnations = lives_of(image.brokers)
+    added = tuple(new_partition(existing + index, each, incarnations) for index, each in enumerate(replicas))
     return topic._replace(partitions=topic.partitions + added), added
 
 
@@ -320,10 +335,10 @@ def _added_replicas(
                 f"Attempted to add {count} additional partition(s), but only {len(assignments)} assignment(s) were"
                 " specified."
             )
-        away = away_brokers(image)
+        offline = away_brokers(image)
         for replicas in assignments:
-            check_assignment(image, replicas, factor, racks, away)
+            check_assignment(image, replicas, factor, racks, offline)
         return assignments
     first = topic.partitions[0].replicas[0]
-    start = next((place for place, broker in enumerate(sorted(racks)) if broker >= first), 0)
+    start = next((position for position, broker in enumerate(sorted(racks)) if broker >= first), 0)
     return _spread(image, count, factor, lambda _: start, behavior, len(topic.partitions))

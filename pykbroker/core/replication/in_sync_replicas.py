@@ -1,24 +1,26 @@
-"""What the leader of a partition knows of its followers, and what follows from it: the high watermark and the ISR.
+"""A leader's view of its followers, and the high watermark and ISR that follow from it.
 
-Theory of operation. A follower's fetch says how far its log goes: it asks for the offset behind its last record. The leader
-notes that, and when the follower last had all there was: at this fetch if it asks for the leader's end, or at its last one
-if it has got by now what was the end then. A follower that has not had all for longer than replica.lag.time.max.ms falls out
-of the ISR; one outside that has reached the high watermark, and the start of the leader's epoch, comes in if it would not
-fall out again at once.
+Terms:
 
-The ISR is the controller's to write (AlterPartition). Between the question and the answer the leader counts on neither:
+- A follower's fetch offset is its log end offset. The follower is *caught up* as of this fetch if that is the leader's
+  log end offset, or as of its previous fetch if it has reached what was the leader's log end offset then.
+- The *committed ISR* is the one that the controller wrote last.
+- A *proposal* is an ISR that the leader has requested with AlterPartition, and whose outcome it does not know yet.
+- The *maximal ISR* is the union of the committed ISR and the proposal.
 
-    committed   what the controller has written last
-    maximal     with the replicas that are to come in, or with those that are to go: the high watermark waits for all of them
+A follower leaves the ISR when it has not been caught up for `replica.lag.time.max.ms`. It joins when it has reached
+both the high watermark and the start of the leader's epoch, unless it would have to leave again at once.
 
-so that whichever of the two the controller has in the end, every record below the high watermark is on all of it. The high
-watermark is the least log end of the maximal ISR, and of followers outside that keep up: under a steady load they would
-never reach it if it ran ahead of them. It stays where it is while the ISR is smaller than min.insync.replicas (KIP-966), and
-never goes back.
+Invariants:
 
-One question at a time, for one partition epoch. An answer for an older one changes nothing.
+1. The high watermark waits for the entire maximal ISR. So every ISR member has all records below it, whether or not the
+   controller accepts the proposal.
+2. It also waits for followers outside the ISR that keep up. Under a steady load they could otherwise never reach it.
+3. It does not advance while the committed ISR is smaller than `min.insync.replicas` (KIP-966), and it never decreases.
+4. There is at most one proposal, and it names one partition epoch. A response for an older partition epoch changes
+   nothing.
 
-Kafka's counterparts: Partition.scala (maybeIncrementLeaderHW, maybeExpandIsr, maybeShrinkIsr), Replica.scala.
+Kafka counterparts: Partition (maybeIncrementLeaderHW, maybeExpandIsr, maybeShrinkIsr), Replica.
 """
 
 from __future__ import annotations
@@ -27,14 +29,15 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 UNKNOWN = -1
-NEVER = -(1 << 62)  # ms
+NEVER = -(1 << 62)  # A monotonic time long ago, in ms.
 
 
 class Follower:
-    """A replica on another broker, as its fetches show it. Offsets -1: it has not fetched in this epoch.
+    """The state of one follower, from its fetches. The offsets are -1 until it fetches in this leader epoch.
 
-    broker_epoch: of the broker that fetches; a restarted one may have lost its tail (KIP-903). caught_up_ms: when it last
-    had all records. fetched_ms, leader_end: of its last fetch.
+    Attributes:
+        broker_epoch: The epoch of the fetching broker. After a restart it may have lost its last records (KIP-903).
+        leader_end: The leader's log end offset at the follower's last fetch.
     """
 
     __slots__ = (
@@ -75,9 +78,11 @@ class Follower:
 
 
 class IsrQuestion(NamedTuple):
-    """What the controller is asked to make the ISR, if the partition's epoch is still this one.
+    """An ISR that the leader requests from the controller. It applies only to this partition epoch.
 
-    broker_epochs: in which those that are to come in have fetched; one that has restarted since may have lost its tail.
+    Attributes:
+        broker_epochs: The epochs in which the joining followers fetched. One that has restarted since may have lost
+            records.
     """
 
     isr: tuple[int, ...]
@@ -86,13 +91,16 @@ class IsrQuestion(NamedTuple):
 
 
 class Leadership:
-    """One leader epoch of a partition with followers.
+    """The followers and the ISR of a partition during one leader epoch. Times are monotonic.
 
-    broker_id: the leader. epoch_start: log end when it began. lag_ms: replica.lag.time.max.ms. Times are monotonic ms.
+    Attributes:
+        broker_id: The leader.
+        epoch_start: The leader's log end offset at the start of the epoch.
+        lag_ms: `replica.lag.time.max.ms`.
     """
 
     __slots__ = (
-        "_question",
+        "_proposal",
         "broker_id",
         "epoch_start",
         "followers",
@@ -119,32 +127,32 @@ class Leadership:
         self.epoch_start = epoch_start
         self.lag_ms = lag_ms
         self.min_isr = min_isr
-        # Who is in the ISR was in sync a moment ago: it gets the whole time to fetch from this leader.
+        # ISR members were in sync a moment ago, so they get the full lag time to start fetching from this leader.
         self.followers = {
             each: Follower(now_ms if each in isr else NEVER) for each in replicas if each != broker_id
         }
-        self._question: IsrQuestion | None = None
+        self._proposal: IsrQuestion | None = None
 
     def change(self, replicas: Iterable[int], isr: tuple[int, ...], partition_epoch: int) -> None:
-        """The controller has written another state in the same leader epoch."""
+        """Apply a state that the controller has written in the same leader epoch."""
         if partition_epoch < self.partition_epoch:
             return
         self._set_isr(isr, partition_epoch)
         self.followers = {
             each: self.followers.get(each) or Follower(NEVER) for each in replicas if each != self.broker_id
         }
-        if self._question is not None and self._question.partition_epoch < partition_epoch:
-            self._question = None
+        if self._proposal is not None and self._proposal.partition_epoch < partition_epoch:
+            self._proposal = None
 
     def _set_isr(self, isr: tuple[int, ...], partition_epoch: int) -> None:
-        """Who has left the ISR is waited for only when it has caught up again: its broker may be dead."""
+        """Set the ISR. A removed member may be dead, so the high watermark waits for it only after it catches up again."""
         for each in self.isr:
             if each not in isr and each in self.followers:
                 self.followers[each].caught_up_ms = NEVER
         self.isr, self.partition_epoch = isr, partition_epoch
 
     def broker_died(self, broker_id: int) -> None:
-        """Nobody waits for a follower outside the ISR that cannot come in."""
+        """Stop waiting for a dead follower outside the ISR, which cannot join anyway."""
         if broker_id in self.followers and broker_id not in self.isr:
             self.followers[broker_id].caught_up_ms = NEVER
 
@@ -157,7 +165,7 @@ class Leadership:
         leader_end: int,
         now_ms: int,
     ) -> bool:
-        """A follower asks for `offset`. False if it has no replica of this partition."""
+        """Record a fetch from `offset`. Return False if that broker has no replica of this partition."""
         follower = self.followers.get(broker_id)
         if follower is None:
             return False
@@ -165,7 +173,7 @@ class Leadership:
         return True
 
     def is_left(self, since_ms: int) -> bool:
-        """Has anybody who can be elected not fetched since then? It may follow another leader, or be one."""
+        """Return whether an electable follower has not fetched since `since_ms`. It may lead or follow another leader."""
         return any(
             max(each.fetched_ms, each.caught_up_ms) < since_ms
             for broker_id, each in self.followers.items()
@@ -176,28 +184,28 @@ class Leadership:
 
     @property
     def maximal_isr(self) -> frozenset[int]:
-        asked = () if self._question is None else self._question.isr
-        return frozenset((*self.isr, *asked))
+        proposed = () if self._proposal is None else self._proposal.isr
+        return frozenset((*self.isr, *proposed))
 
     def high_watermark(self, current: int, leader_end: int, now_ms: int) -> int:
-        """Up to where all records are committed; never below `current`."""
+        """Return the new high watermark (invariants 1 to 3)."""
         if len(self.isr) < self.min_isr:
             return current
         maximal = self.maximal_isr
-        least = leader_end
+        lowest = leader_end
         for broker_id, follower in self.followers.items():
             end = follower.log_end_offset
-            if end < least and (broker_id in maximal or follower.keeps_up(leader_end, now_ms, self.lag_ms)):
-                least = end
-        return max(current, least)
+            if end < lowest and (broker_id in maximal or follower.keeps_up(leader_end, now_ms, self.lag_ms)):
+                lowest = end
+        return max(current, lowest)
 
     def log_start_of(self, broker_id: int) -> int:
-        """-1 if that is not known."""
+        """Return a follower's log start offset, or -1 if it is unknown."""
         follower = self.followers.get(broker_id)
         return UNKNOWN if follower is None else follower.log_start_offset
 
     def low_watermark(self, own_start: int, live: Iterable[int]) -> int:
-        """The least log start of all replicas that live: what DeleteRecords has reached everywhere."""
+        """Return the lowest log start offset of all live replicas, which shows how far DeleteRecords has got."""
         starts = [self.followers[each].log_start_offset for each in live if each in self.followers]
         return min([own_start, *starts])
 
@@ -206,12 +214,15 @@ class Leadership:
     def question(
         self, high_watermark: int, leader_end: int, now_ms: int, eligible: Iterable[int]
     ) -> IsrQuestion | None:
-        """What to ask the controller for now; None if nothing, or if a question is open. eligible: brokers that live."""
-        if self._question is not None:
+        """Create a proposal to shrink or expand the ISR, or return None if none is needed or one is pending.
+
+        Only the brokers in `eligible` may join.
+        """
+        if self._proposal is not None:
             return None
         allowed = frozenset(eligible)
-        kept = self._kept(leader_end, now_ms)
-        new = [
+        kept = self._in_sync_members(leader_end, now_ms)
+        joining = [
             each
             for each, follower in self.followers.items()
             if each not in self.isr
@@ -219,30 +230,35 @@ class Leadership:
             and follower.log_end_offset >= max(high_watermark, self.epoch_start)
             and follower.keeps_up(leader_end, now_ms, self.lag_ms)
         ]
-        if not new and len(kept) == len(self.isr):
+        if not joining and len(kept) == len(self.isr):
             return None
-        epochs = {each: self.followers[each].broker_epoch for each in new}
-        self._question = IsrQuestion((*kept, *new), self.partition_epoch, epochs)
-        return self._question
+        epochs = {each: self.followers[each].broker_epoch for each in joining}
+        self._proposal = IsrQuestion((*kept, *joining), self.partition_epoch, epochs)
+        return self._proposal
 
     def smaller_isr(self, leader_end: int, now_ms: int) -> tuple[int, ...] | None:
-        """The ISR without those that have fallen behind, as far as records can be committed with it; None for no change."""
-        kept = self._kept(leader_end, now_ms)
+        """Return the ISR without lagging followers, or None if none lags or the rest would be below
+        `min.insync.replicas`.
+        """
+        kept = self._in_sync_members(leader_end, now_ms)
         return tuple(kept) if self.min_isr <= len(kept) < len(self.isr) else None
 
     def is_cut_off(self, leader_end: int, now_ms: int) -> bool:
-        """Whether too few followers are left to commit anything, while one of them may lead and have enough. One that has
-        all records but asks for no more does not count: the next record would wait for it.
+        """Return whether this leader has too few followers left to commit anything, while another leader might have
+        enough.
+
+        A follower that has all records but has stopped fetching does not count, because the next record would wait for
+        it.
         """
-        may_do_better = len(self.isr) > 1 and len(self.followers) >= self.min_isr
-        asking = [
+        has_alternative = len(self.isr) > 1 and len(self.followers) >= self.min_isr
+        fetching = [
             each
-            for each in self._kept(leader_end, now_ms)
+            for each in self._in_sync_members(leader_end, now_ms)
             if each == self.broker_id or self.followers[each].is_heard(now_ms, self.lag_ms)
         ]
-        return may_do_better and len(asking) < self.min_isr
+        return has_alternative and len(fetching) < self.min_isr
 
-    def _kept(self, leader_end: int, now_ms: int) -> list[int]:
+    def _in_sync_members(self, leader_end: int, now_ms: int) -> list[int]:
         return [
             each for each in self.isr if each == self.broker_id or self._is_in_sync(each, leader_end, now_ms)
         ]
@@ -252,9 +268,9 @@ class Leadership:
         return follower is not None and follower.keeps_up(leader_end, now_ms, self.lag_ms)
 
     def refused(self) -> None:
-        """The controller has written nothing, and will not any more; the next look asks anew.
+        """Drop the proposal, which the controller has not written and never will.
 
-        Not for an answer that says that the partition epoch is outdated: an earlier try may have been written. What stands
-        now comes by `change`, and until then the question counts.
+        Do not call this after a stale-epoch error, because an earlier attempt may have been written. In that case the
+        proposal stays in force until `update` delivers the current state.
         """
-        self._question = None
+        self._proposal = None

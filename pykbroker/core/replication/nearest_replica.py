@@ -1,7 +1,8 @@
-"""Which replica a consumer is to read from: one in its own rack, or the leader (KIP-392).
+"""The preferred read replica for a consumer: a follower in its rack, or the leader (KIP-392).
 
-Only in-sync followers come into question, since one that lags would hold its readers back, and only those that have the
-offset that is asked for. Kafka's counterparts: ReplicaManager.findPreferredReadReplica, RackAwareReplicaSelector.
+Only ISR members that have the requested offset qualify, because a lagging follower would delay its consumers.
+
+Kafka counterparts: ReplicaManager.findPreferredReadReplica, RackAwareReplicaSelector.
 """
 
 from __future__ import annotations
@@ -11,21 +12,22 @@ from collections.abc import Mapping
 from pykbroker.core.replication.in_sync_replicas import Leadership
 
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-"""The one value of replica.selector.class."""
+"""The only supported value of `replica.selector.class`."""
 
 
-def nearest_replica(led: Leadership, rack: str, offset: int, racks: Mapping[int, str | None]) -> int | None:
-    """The follower that has most, of those in the consumer's rack; None for the leader itself.
-
-    racks: of the brokers that live.
+def nearest_replica(
+    leader: Leadership, rack: str, offset: int, racks: Mapping[int, str | None]
+) -> int | None:
+    """Return the most up-to-date follower in the consumer's rack, or None for the leader. `racks` covers the live
+    brokers.
     """
-    if not rack or racks.get(led.broker_id) == rack:
+    if not rack or racks.get(leader.broker_id) == rack:
         return None
-    here = [
+    candidates = [
         (each.log_end_offset, each.caught_up_ms, broker_id)
-        for broker_id, each in led.followers.items()
-        if broker_id in led.isr
+        for broker_id, each in leader.followers.items()
+        if broker_id in leader.isr
         and racks.get(broker_id) == rack
         and each.log_start_offset <= offset <= each.log_end_offset
     ]
-    return max(here)[2] if here else None
+    return max(candidates)[2] if candidates else None

@@ -1,12 +1,12 @@
-"""Pipelines of idempotent producers that were refused in their middle.
+"""Consistent errors for an idempotent producer's in-flight batches after one of them was rejected.
 
-Such a producer has several batches on the way, each with the sequence number that comes behind the one before. When one is
-refused because there is no leader just now, or too few replicas in sync, the next may come when that is over. It is out of
-order then, and a producer that is told so has to assume the worst: librdkafka begins a new epoch and writes everything again
-that it has no answer for, also what is in the log already. So whoever was refused is refused with the same error until the
-first of these batches comes again. All clients repeat such batches in their order, with their numbers.
+Such a producer has several batches in flight, with consecutive sequence numbers. One may be rejected with a retriable
+error, such as NOT_ENOUGH_REPLICAS, and the next may arrive after the cause is gone. That batch is out of order, and a
+producer that gets OUT_OF_ORDER_SEQUENCE_NUMBER must assume the worst: librdkafka starts a new epoch and resends every
+unacknowledged batch, including those that are already in the log. So later batches get the same error as the first one
+until that one is retried. All clients retry in order and with the original sequence numbers.
 
-Kafka says OUT_OF_ORDER_SEQUENCE_NUMBER, and takes a later batch if it is the first that it sees of its producer.
+Kafka returns OUT_OF_ORDER_SEQUENCE_NUMBER instead, or accepts the later batch if it does not know the producer yet.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from typing import NamedTuple
 from wire.errors import ErrorCode
 from wire.records.batch import BatchHeader
 
-SEQUENCES = 1 << 31  # behind the last one comes 0
-FLIGHT_MS = 30_000  # what is on its way for longer was given up by its producer
+SEQUENCES = 1 << 31  # Sequence numbers wrap around to 0.
+FLIGHT_MS = 30_000  # A producer has given up on a batch that is in flight for longer.
 MOST = 10_000
 
 
 class RefusedBatch(NamedTuple):
-    """The first batch of a pipeline that was refused."""
+    """The first rejected batch of a producer."""
 
     epoch: int
     sequence: int
@@ -32,29 +32,30 @@ class RefusedBatch(NamedTuple):
 
 
 def is_idempotent(batch: BatchHeader) -> bool:
-    """Whether it has a number by which its producer repeats it."""
     return batch.producer_id >= 0 and batch.base_sequence >= 0
 
 
 class Pipelines:
-    """Those of all partitions of a broker. open: by partition and producer id, the latest last; nothing has to be asked
-    while it is empty. place: a partition. Times are monotonic ms.
+    """The rejected batches of all partitions of a broker. Times are monotonic.
+
+    Attributes:
+        entries: By partition and producer ID, oldest first. Appends need no check while this is empty.
     """
 
     def __init__(self) -> None:
         self.open: dict[tuple[Hashable, int], RefusedBatch] = {}
 
-    def refuse(self, place: Hashable, batch: BatchHeader, code: ErrorCode, now_ms: int) -> None:
-        """A batch was refused, and is to come again."""
+    def refuse(self, partition: Hashable, batch: BatchHeader, code: ErrorCode, now_ms: int) -> None:
+        """Record that a batch was rejected with a retriable error."""
         if not is_idempotent(batch):
             return
-        key = place, batch.producer_id
-        before = self.open.get(key)
+        key = partition, batch.producer_id
+        previous = self.open.get(key)
         if (
-            before is not None
-            and before.epoch == batch.producer_epoch
-            and _is_behind(batch.base_sequence, before.sequence)
-            and now_ms - before.at_ms <= FLIGHT_MS
+            previous is not None
+            and previous.epoch == batch.producer_epoch
+            and _is_after(batch.base_sequence, previous.sequence)
+            and now_ms - previous.at_ms <= FLIGHT_MS
         ):
             return
         self.open.pop(key, None)
@@ -63,24 +64,24 @@ class Pipelines:
             del self.open[next(iter(self.open))]
 
     def refused(
-        self, place: Hashable, batch: BatchHeader, written: int | None, now_ms: int
+        self, partition: Hashable, batch: BatchHeader, last_sequence: int | None, now_ms: int
     ) -> ErrorCode | None:
-        """With what a batch that is out of order has to be refused, because one before it was; None if none was.
+        """Return the error of an earlier rejected batch that this batch has to get too, or None.
 
-        written: the last sequence of its producer and epoch that the log has; None if there is none.
+        `last_sequence` is the last sequence number in the log for this producer and epoch, if any.
         """
         while self.open:
             oldest = next(iter(self.open))
             if now_ms - self.open[oldest].at_ms <= FLIGHT_MS:
                 break
             del self.open[oldest]
-        found = self.open.get((place, batch.producer_id))
-        if found is None or found.epoch != batch.producer_epoch:
+        entry = self.open.get((partition, batch.producer_id))
+        if entry is None or entry.epoch != batch.producer_epoch:
             return None
-        if written is not None and not _is_behind(found.sequence, written):
-            return None  # it has come again: this gap is another one
-        return found.code if _is_behind(batch.base_sequence, found.sequence) else None
+        if last_sequence is not None and not _is_after(entry.sequence, last_sequence):
+            return None  # The rejected batch was retried, so this is a different gap.
+        return entry.code if _is_after(batch.base_sequence, entry.sequence) else None
 
 
-def _is_behind(sequence: int, other: int) -> bool:
+def _is_after(sequence: int, other: int) -> bool:
     return 0 < (sequence - other) % SEQUENCES < SEQUENCES // 2

@@ -1,11 +1,11 @@
-"""What a controller orders a broker to do with replicas, and which orders follow from a change of the cluster.
+"""The controller's commands to a broker about its replicas, and how they follow from a change of the metadata image.
 
-A broker holds and deletes logs by these orders alone, never because a topic is missing in some image: an image may be old,
-or half loaded. Each set of orders names the epoch of the controller that gave it, and the broker refuses one of a former
-controller; each order names the partition's leader epoch. The controller in the same process hands them over as they are,
-one elsewhere sends them as LeaderAndIsr and StopReplica.
+A broker opens and deletes logs only on such commands, and never because a topic is missing from an image, which may be
+stale or partly loaded. A set of commands carries the controller epoch, so that the broker can reject a former
+controller's. Each command carries the partition's leader epoch. A controller passes them directly to its own broker,
+and sends them to other brokers as LeaderAndIsr and StopReplica requests.
 
-A broker that was away while a topic was deleted hears of that when it is back (ClusterImage.deleted).
+A broker that was down while a topic was deleted learns of the deletion when it returns (`ClusterImage.deleted`).
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from typing import NamedTuple
 from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.leader_election import whole_replicas
 
-# Leader epoch of an order that belongs to a topic's deletion (LeaderAndIsr.EpochDuringDelete).
+# The leader epoch of a command that belongs to a topic deletion (Kafka: LeaderAndIsr.EpochDuringDelete).
 DURING_DELETE = -2
 
 
 class HoldReplica(NamedTuple):
-    """Have a log for this partition, and lead it or follow its leader, as the image says."""
+    """Open a log for this partition, and lead or follow as its state says. This is one entry of a LeaderAndIsr request."""
 
     topic: str
     topic_id: bytes
@@ -29,16 +29,16 @@ class HoldReplica(NamedTuple):
 
 
 class StopReplica(NamedTuple):
-    """Serve this partition no longer. deletes: its log goes as well."""
+    """Stop serving this partition, and delete its log if `deletes` is set."""
 
     topic: str
-    index: int  # type: ignore[assignment]  # hides tuple.index
+    index: int  # type: ignore[assignment]  # This hides tuple.index.
     leader_epoch: int
     deletes: bool
 
 
 class Orders(NamedTuple):
-    """configs: settings of topics that the broker holds something of, where they are new or changed."""
+    """The commands for one broker. `configs` has the new or changed configurations of the topics that it hosts."""
 
     controller_epoch: int
     configs: Mapping[str, Mapping[str, str]]
@@ -47,15 +47,15 @@ class Orders(NamedTuple):
 
 
 def orders_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> Orders:
-    """What follows for one broker when the cluster changes from `old` to `new`."""
+    """Return the commands for one broker when the metadata changes from `old` to `new`."""
     configs: dict[str, Mapping[str, str]] = {}
     stop: list[StopReplica] = []
     hold: list[HoldReplica] = []
-    is_same = old.topics is new.topics  # thousands need no look then
+    is_same = old.topics is new.topics  # This avoids a scan of thousands of topics.
     for name, topic in () if is_same else old.topics.items():
         after = new.topics.get(name)
         if after is None or after.topic_id != topic.topic_id:
-            # Znodes may be gone without a deletion: then the logs stay.
+            # If the topic's znodes vanished without a deletion, the logs are kept.
             deletes = topic.topic_id in new.deleted
             stop += [
                 StopReplica(name, each.index, DURING_DELETE, deletes)
@@ -79,47 +79,47 @@ def orders_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> Orders:
             before is None or before.config != topic.config or not holds_any(broker_id, before)
         ):
             configs[name] = topic.config
-        for was, now in changed(before, topic):
-            if broker_id in now.replicas:
-                hold.append(HoldReplica(name, topic.topic_id, now))
-            elif was is not None and broker_id in was.replicas:
-                stop.append(StopReplica(name, now.index, now.leader_epoch, True))
+        for old_state, new_state in changed(before, topic):
+            if broker_id in new_state.replicas:
+                hold.append(HoldReplica(name, topic.topic_id, new_state))
+            elif old_state is not None and broker_id in old_state.replicas:
+                stop.append(StopReplica(name, new_state.index, new_state.leader_epoch, True))
     return Orders(new.controller_epoch, configs, tuple(stop), tuple(hold))
 
 
-def may_be_given(order: HoldReplica, broker: BrokerImage) -> bool:
-    """Not the order to lead, to a broker that has come back without what it had: an image may know its new registration
-    before the election that follows from it is written.
+def may_be_given(command: HoldReplica, broker: BrokerImage) -> bool:
+    """Return False if the command would make a broker the leader although it has restarted and may have lost records.
+
+    An image can show the broker's new registration before the resulting election has been written.
     """
-    partition = order.partition
+    partition = command.partition
     if partition.leader != broker.id or broker.id not in partition.whole:
         return True
     return broker.id in whole_replicas(partition, {broker.id: broker.log_life})
 
 
 def holds_any(broker_id: int, topic: TopicImage) -> bool:
-    """Does this broker have a replica of the topic?"""
     return any(broker_id in each.replicas for each in topic.partitions)
 
 
 def is_in_sync(broker_id: int, partition: PartitionImage | None) -> bool:
-    """Then the broker's log is the one of this partition, and an earlier one is gone."""
+    """Return whether the broker is in the ISR. Its log then belongs to this topic and not to a deleted one of that name."""
     return partition is not None and broker_id in partition.isr
 
 
 def changed(
     before: TopicImage | None, after: TopicImage
 ) -> Iterator[tuple[PartitionImage | None, PartitionImage]]:
-    """Each partition that is new or another one, with what it was."""
+    """Yield the old and the new state of each new or changed partition."""
     old = () if before is None else before.partitions
-    for now in after.partitions:
-        was = old[now.index] if now.index < len(old) else None
-        if was != now:
-            yield was, now
+    for new_state in after.partitions:
+        old_state = old[new_state.index] if new_state.index < len(old) else None
+        if old_state != new_state:
+            yield old_state, new_state
 
 
 def not_leading(partition: PartitionImage, broker_id: int) -> PartitionImage:
-    """The partition as that broker may take it before a controller says once more that it leads."""
+    """Return the state that a broker may assume until the controller confirms it as the leader."""
     if partition.leader != broker_id:
         return partition
     return partition._replace(leader=NO_LEADER, leader_epoch=partition.leader_epoch - 1)

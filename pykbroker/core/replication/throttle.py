@@ -1,13 +1,12 @@
-"""How fast replicas are copied, where an administrator bounds it (KIP-73).
+"""Replication throttling (KIP-73).
 
-Theory of operation. A topic lists the replicas that are throttled, a broker has a rate for what it sends of them as a
-leader, one for what it fetches as a follower, and one for moves between its directories. What was copied is a debt that is
-paid off at that rate, and as long as there is one, a replica outside the ISR gets nothing more. One in the ISR is never held
-back, since it would fall out of it, but what it copies counts. An idle second is credited, so that the rate is reached
-although followers ask only now and then.
+A topic lists its throttled replicas. A broker has three rates: for sending as a leader, for fetching as a follower, and
+for log directory moves. Copied bytes are a debt that is paid off at the rate, and a replica outside the ISR gets no
+data while there is a debt. An ISR member is never throttled, because it would drop out of the ISR, but its bytes count.
+Up to one idle second is credited, so that followers reach the rate even though they fetch only at intervals.
 
-Kafka's counterparts: ReplicationQuotaManager, shouldLeaderThrottle of ReplicaManager, shouldFollowerThrottle of
-RemoteLeaderEndPoint.
+Kafka counterparts: ReplicationQuotaManager, ReplicaManager.shouldLeaderThrottle,
+RemoteLeaderEndPoint.shouldFollowerThrottle.
 """
 
 from __future__ import annotations
@@ -20,23 +19,23 @@ CREDIT_S = 1.0
 
 
 class Pace:
-    """rate: bytes a second, which may change at any time; NO_BOUND: as fast as it goes. Times are monotonic ms."""
+    """Limits copying to `rate` bytes per second. The rate may change at any time, and times are monotonic."""
 
     __slots__ = ("_at_ms", "_debt", "rate")
 
     def __init__(self, rate: int = NO_BOUND) -> None:
         self.rate = rate
-        self._debt = 0.0  # bytes; below 0: credit
+        self._debt = 0.0  # In bytes. A negative debt is credit.
         self._at_ms = 0
 
     def copied(self, count: int, now_ms: int) -> None:
-        """So many bytes went over."""
+        """Record that `count` bytes were copied."""
         if self.rate < NO_BOUND:
             self._pay(now_ms)
             self._debt += count
 
     def wait_ms(self, now_ms: int) -> float:
-        """For how long nothing may follow; 0: it may now."""
+        """Return how long to wait before copying more, or 0."""
         if self.rate >= NO_BOUND:
             self._debt = 0.0
         if self._debt <= 0:
@@ -53,12 +52,12 @@ class Pace:
 
 
 class Throttles:
-    """Of one broker. sending: to followers. fetching: from leaders. moving: between its log directories."""
+    """A broker's throttles for sending to followers, fetching from leaders, and moving logs between directories."""
 
     def __init__(self) -> None:
         self.sending, self.fetching, self.moving = Pace(), Pace(), Pace()
 
 
 def lists(throttled: Container[str], index: int, broker_id: int) -> bool:
-    """Does leader.replication.throttled.replicas, or follower..., name this replica? Entries are partition:broker."""
+    """Return whether a `*.replication.throttled.replicas` list of `partition:broker` entries includes this replica."""
     return EVERY_REPLICA in throttled or f"{index}:{broker_id}" in throttled

@@ -1,9 +1,10 @@
-"""Brokers that are registered no longer, but are counted as there for a moment: they may be about to register again.
+"""A grace period for brokers whose registrations have expired during a ZooKeeper outage.
 
-When the znodes cannot be reached for longer than sessions last, the sessions of all brokers end, and each registers anew as
-soon as it is connected. Who is the first to come would find itself alone: clients would be told of one broker, and a
-controller would elect it for everything. So whoever has lost the znodes itself counts those that it knew before until they
-are back, or until the time of one more session is over: a broker that has died meanwhile would not be missed earlier either.
+If ZooKeeper is unreachable for longer than the session timeout, the sessions of all brokers expire, and each broker
+registers again when it reconnects. The first one would find itself alone: clients would see one broker, and a
+controller would elect it for every partition. So a broker that has itself lost ZooKeeper keeps counting the brokers
+that it knew, until they return or one more session timeout has passed. A broker that has really died would not be
+noticed any sooner.
 """
 
 from __future__ import annotations
@@ -20,8 +21,10 @@ FOREVER = float("inf")
 
 
 class AbsentBrokers:
-    """As one broker knows them. known: who is there, by its image. until: when those that are missing count as gone, on
-    Trio's clock; infinite if nobody is waited for.
+    """The brokers that one broker still waits for. `known` returns the brokers in its image.
+
+    Attributes:
+        until: The end of the grace period on Trio's clock, or infinity.
     """
 
     def __init__(self, store: Store, known: Callable[[], Mapping[int, BrokerImage]]) -> None:
@@ -29,7 +32,7 @@ class AbsentBrokers:
         self._known = known
         self._awaited: dict[int, BrokerImage] = {}
         self._disconnected_at = FOREVER
-        self._was_lost = False
+        self._has_expired = False
         self.until = FOREVER
         store.listen(self._state_changed)
 
@@ -39,24 +42,24 @@ class AbsentBrokers:
             self._disconnected_at = now
         elif state is KeeperState.EXPIRED:
             self._await_all(FOREVER)
-            self._was_lost = True
+            self._has_expired = True
         elif state is KeeperState.SYNC_CONNECTED:
             session_s = self._store.lives_until - now
-            # Others may have been away for longer.
-            if self._was_lost or now - self._disconnected_at > session_s / 2:
+            # Other brokers may have been disconnected for longer.
+            if self._has_expired or now - self._disconnected_at > session_s / 2:
                 self._await_all(self._store.lives_until)
-            self._disconnected_at, self._was_lost = FOREVER, False
+            self._disconnected_at, self._has_expired = FOREVER, False
 
     def _await_all(self, until: float) -> None:
         self._awaited, self.until = dict(self._known()), until
 
     def counted(self, registered: Mapping[int, BrokerImage]) -> dict[int, BrokerImage]:
-        """Who is there, given who is registered now."""
+        """Return the registered brokers plus those that are still in their grace period."""
         if trio.current_time() >= self.until:
             self._awaited.clear()
         for broker_id, broker in registered.items():
             if broker_id in self._awaited and self._awaited[broker_id].epoch != broker.epoch:
-                del self._awaited[broker_id]  # it is back; if it goes now it is gone
+                del self._awaited[broker_id]  # It has returned, so its next absence counts.
         if not self._awaited:
             self.until = FOREVER
         return dict(sorted({**self._awaited, **registered}.items()))

@@ -1,10 +1,11 @@
-"""Changing configurations: of topics, of this broker, of all brokers, of groups; and hearing of what others change.
+"""Changing dynamic configurations, and applying the changes that other brokers make.
 
-Every broker may change them, the controller or not. Each resource of a request stands for itself and is one transaction: the
-entity's znode, in the version that was read, and a notification under /config/changes (server/cluster/notifications.py), at
-which every broker reads what is set on the entity now.
+Any broker may change a configuration, not only the controller. Each resource in a request is a separate transaction. It
+writes the entity's znode, conditional on the version that was read, and a notification under /config/changes
+(server/cluster/notifications.py). On that notification every broker reads the entity's configuration again.
 
-A dynamic change of the broker makes a new BrokerConfig: broker.py subscribes to the image and swaps it in before the answer.
+A change to a broker's configuration creates a new `BrokerConfig`. broker.py subscribes to the image and installs it
+before the response is sent.
 
 Kafka counterpart: ZkAdminManager.incrementalAlterConfigs.
 """
@@ -39,13 +40,17 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-FOLLOWED = ("topics", *image_loading.CONFIGURED)
+WATCHED_ENTITY_TYPES = ("topics", *image_loading.CONFIGURED)
 
 CheckChange = Callable[["BrokerConfig", "BrokerConfig"], Awaitable[None]]
 
 
 class ConfigAdmin:
-    """Alters configurations through the one writer of the cluster."""
+    """Alters configurations through the `ClusterWriter`.
+
+    `check_change` gets the current and the new broker configuration, and raises ConfigError if this broker cannot use
+    the new one.
+    """
 
     def __init__(
         self,
@@ -57,7 +62,6 @@ class ConfigAdmin:
         clock: Clock,
         check_change: CheckChange | None = None,
     ) -> None:
-        """check_change: whether this broker can use other settings than those in force. Raises: ConfigError."""
         self._check_change = check_change
         self._unreadable = unreadable
         self._broker_id = broker_id
@@ -66,53 +70,61 @@ class ConfigAdmin:
         self._config = config
         self._notifications = Notifications(store, znodes.CONFIG_CHANGE_PREFIX, clock)
 
-    async def alter(self, wanted: Sequence[Alteration], validate_only: bool = False) -> list[ApiError | None]:
-        """For each, in order, None when it is done (or could be, if validate_only), or why it is refused."""
-        return [await self._alter(each, validate_only) for each in wanted]
+    async def alter(
+        self, alterations: Sequence[Alteration], validate_only: bool = False
+    ) -> list[ApiError | None]:
+        """Apply or only validate the alterations, and return an error or None for each, in order."""
+        return [await self._alter(each, validate_only) for each in alterations]
 
-    async def _alter(self, wanted: Alteration, validate_only: bool) -> ApiError | None:
+    async def _alter(self, alteration: Alteration, validate_only: bool) -> ApiError | None:
         try:
             async with self._writer.change_for_client(anywhere=True) as image:
-                planned = plan_alteration(image, wanted, self._broker_id, self._config())
-                if wanted.kind == Resource.BROKER and self._check_change is not None:
-                    await self._check_change(self._config(), self._changed(planned))
+                planned = plan_alteration(image, alteration, self._broker_id, self._config())
+                if alteration.kind == Resource.BROKER and self._check_change is not None:
+                    await self._check_change(self._config(), self._resulting_config(planned))
                 if not validate_only:
-                    stored, version = await self._stored(image, planned.entity)
-                    if stored != image.config(planned.entity):  # another broker's change is on its way to us
+                    stored, version = await self._read_for_update(image, planned.entity)
+                    # Another broker's change has not arrived here yet.
+                    if stored != image.config(planned.entity):
                         image = image.with_config(planned.entity, stored)
-                        planned = plan_alteration(image, wanted, self._broker_id, self._config())
+                        planned = plan_alteration(image, alteration, self._broker_id, self._config())
                     await self._write(image, planned, version)
         except ConfigError as error:
             return ApiError(ErrorCode.INVALID_REQUEST, str(error))
         except ApiError as error:
             return error
         if not validate_only:
-            logger.info("configuration of %s is now %s", planned.entity, loggable(planned))
+            logger.info("Changed the configuration of %s to %s", planned.entity, loggable(planned))
         return None
 
-    def _changed(self, planned: Planned) -> BrokerConfig:
-        """What would be in force after a change of this broker's settings, or of everyone's."""
+    def _resulting_config(self, planned: Planned) -> BrokerConfig:
+        """Return the broker configuration that a per-broker or cluster-wide change would result in."""
         if planned.entity == f"brokers/{DEFAULT_ENTITY}":
             return self._config().with_dynamic(default=planned.config)
         return self._config().with_dynamic(broker=planned.config)
 
-    async def change(self, entity: str, changed: Callable[[Mapping[str, str]], Mapping[str, str]]) -> None:
-        """What is set on a user, a client id or an address. changed: makes the whole of it from what is there now, and may
-        raise ApiError. Raises: ApiError.
+    async def change(self, entity: str, update: Callable[[Mapping[str, str]], Mapping[str, str]]) -> None:
+        """Change the configuration of a user, a client ID or an IP address.
+
+        `update` maps the stored configuration to the complete new one. An ApiError from it or from the write is passed
+        on.
         """
         async with self._writer.change_for_client(anywhere=True) as image:
-            stored, version = await self._stored(image, entity)
-            planned = Planned(entity, dict(changed(stored)))
+            stored, version = await self._read_for_update(image, entity)
+            planned = Planned(entity, dict(update(stored)))
             if planned.config != stored:
                 await self._write(image, planned, version)
-                logger.info("configuration of %s is now %s", entity, loggable(planned))
+                logger.info("Changed the configuration of %s to %s", entity, loggable(planned))
                 if not planned.config:
                     with suppress(ZkError, znodes.MalformedZnode):
-                        await self._tidy(entity)
+                        await self._delete_empty(entity)
 
-    async def _tidy(self, entity: str) -> None:
-        """Nothing is set there any more. So the znode goes, and those above it that held nothing else, or there would be one
-        for every name that there ever was. Raises: ZkError, where something stands below it, or was set meanwhile."""
+    async def _delete_empty(self, entity: str) -> None:
+        """Delete an entity's empty znode and its empty parents, so that znodes do not accumulate for every name ever
+        used.
+
+        This raises ZkError if a znode has children or was changed in the meantime.
+        """
         parts = entity.split("/")
         while len(parts) > 1:
             path = znodes.config_path("/".join(parts))
@@ -122,12 +134,14 @@ class ConfigAdmin:
             await self._store.delete(path, stat.version)
             parts.pop()
 
-    async def _stored(self, image: ClusterImage, entity: str) -> tuple[Mapping[str, str], int | None]:
-        """As `entity_config`; where that cannot be read, what this broker knows takes its place. Raises: ZkError."""
+    async def _read_for_update(
+        self, image: ClusterImage, entity: str
+    ) -> tuple[Mapping[str, str], int | None]:
+        """Return an entity's stored configuration and its version. The image stands in for a znode that cannot be parsed."""
         try:
             return await entity_config(self._store, entity)
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "this change writes it anew")
+            self._unreadable.tell(error, "this change overwrites it")
             stat = await self._store.exists(znodes.config_path(entity))
             return image.config(entity), None if stat is None else stat.version
 
@@ -137,51 +151,53 @@ class ConfigAdmin:
         steps: list[Step] = []
         parts = planned.entity.split("/")
         for count in range(1, len(parts) if version is None else 0):
-            above = znodes.config_path("/".join(parts[:count]))
-            if not await self._store.exists(above):
-                steps.append(Create(above))
+            parent = znodes.config_path("/".join(parts[:count]))
+            if not await self._store.exists(parent):
+                steps.append(Create(parent))
         steps.append(Create(path, data) if version is None else SetData(path, data, version))
         steps.append(self._notifications.create(znodes.format_config_change(planned.entity)))
         await self._notifications.tidy()
         await self._writer.commit_settings(steps, image.with_config(planned.entity, planned.config))
 
     async def follow(self) -> None:
-        """Take in what any broker changes, until cancelled. Raises: ZkError."""
-        await self._notifications.follow(self._hear)
+        """Apply the changes of all brokers until cancelled. This may raise ZkError."""
+        await self._notifications.follow(self._on_notifications)
 
-    async def _hear(self, notifications: Sequence[str]) -> None:
-        await self._take_in(dict.fromkeys(await each_of(notifications, self._entity)))
+    async def _on_notifications(self, notifications: Sequence[str]) -> None:
+        await self._reload(dict.fromkeys(await each_of(notifications, self._notified_entity)))
 
-    async def _entity(self, path: str) -> str | None:
+    async def _notified_entity(self, path: str) -> str | None:
         try:
             return znodes.parse_config_change(path, (await self._store.get(path))[0])
-        except NoNode:  # it was very old
+        except NoNode:  # The notification has expired.
             return None
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "whatever settings it was about are not read anew")
+            self._unreadable.tell(error, "the configuration change that it announces is ignored")
             return None
 
-    async def _take_in(self, entities: Iterable[str | None]) -> None:
-        followed = [each for each in entities if each is not None and each.partition("/")[0] in FOLLOWED]
+    async def _reload(self, entities: Iterable[str | None]) -> None:
+        watched = [
+            each for each in entities if each is not None and each.partition("/")[0] in WATCHED_ENTITY_TYPES
+        ]
         async with self._writer.hold() as image:
             after = image
-            for entity, config in zip(followed, await each_of(followed, self._as_stored), strict=True):
+            for entity, config in zip(watched, await each_of(watched, self._read), strict=True):
                 if config is not None and config != after.config(entity):
                     after = after.with_config(entity, config)
             if after is not image:
                 self._writer.hear(after)
 
-    async def _as_stored(self, entity: str) -> Mapping[str, str] | None:
-        """What is set on it; None if that cannot be read."""
+    async def _read(self, entity: str) -> Mapping[str, str] | None:
+        """Return an entity's stored configuration, or None if it cannot be parsed."""
         try:
             return (await entity_config(self._store, entity))[0]
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "what is set there stays as it was; set it anew")
+            self._unreadable.tell(error, "the previous configuration stays in effect; set it again")
             return None
 
 
 def loggable(planned: Planned) -> dict[str, str]:
-    """A configuration for the log: passwords and what nobody knows are hidden."""
+    """Return a configuration for logging, with passwords and unknown broker settings hidden."""
     if planned.entity.startswith("users/"):
         return {name: HIDDEN if name.startswith("SCRAM-") else text for name, text in planned.config.items()}
     if not planned.entity.startswith("brokers/"):

@@ -1,8 +1,10 @@
-"""The controller: one broker that decides who leads what, and tells the others.
+"""The controller: the broker that decides leaders, ISRs and topics, and informs the other brokers.
 
-Every broker has this object, and `active` says whether it is the controller. Elections, ISRs and reassignments stand in
-leaders.py, topics in topic_admin.py, settings in config_admin.py; all of them write through one writer (cluster_writer.py),
-and what was decided is told by order_sender.py. (Kafka: KafkaController)
+Every broker has a `Controller`, and `active` says whether it holds the role. partition_state_machine.py handles
+elections, ISRs and reassignments, topic_admin.py topics, and config_admin.py configurations. All of them write through
+one `ClusterWriter`, and channel_manager.py sends the results to the brokers.
+
+Kafka counterpart: KafkaController.
 """
 
 from __future__ import annotations
@@ -44,14 +46,19 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-FIRST_BALANCE_S = 5.0  # after an election: brokers that were away come back in the meantime
-LONGEST_TELLING_S = 5.0  # that an answer waits for the other brokers to hear of what was done
+FIRST_REBALANCE_DELAY_S = (
+    5.0  # Brokers that were down get this long to return before the first leader rebalance.
+)
+PROPAGATION_TIMEOUT_S = 5.0  # How long a response waits for the other brokers to learn of the change.
 
 
 class Controller:
-    """leaders, znode_requests: what it does when it is active. topics, configs: what it changes for others.
+    """One broker's controller components.
 
-    topic_auto_creation: those that this broker wants, be it the controller or not. registered_brokers: who is there.
+    Args:
+        config: Returns the broker's current configuration, which a dynamic change replaces.
+        connect: Returns a new connection to another broker.
+        check_change: See `ConfigAdmin`.
     """
 
     def __init__(
@@ -65,9 +72,6 @@ class Controller:
         connect: Callable[[BrokerImage], Peer | None] = lambda _: None,
         check_change: CheckChange | None = None,
     ) -> None:
-        """config: gives the broker's configuration as it is now; dynamic changes make another one. connect: to another
-        broker, which is to be told what is decided here. check_change: as in ConfigAdmin.
-        """
 
         def unclean(topic: TopicImage) -> bool:
             return unclean_election(config(), topic)
@@ -86,7 +90,7 @@ class Controller:
         self._writer = writer
         self._connect = connect
         self.topics = TopicAdmin(
-            store, metadata, clock, config, writer, logs, self._told, self._has_new_brokers
+            store, metadata, clock, config, writer, logs, self._wait_propagated, self._discover_new_brokers
         )
         self.topic_auto_creation = TopicAutoCreation(
             self.topics, metadata, clock, config, lambda: self.active, connect
@@ -94,45 +98,47 @@ class Controller:
         self.leaders = Leaders(writer, unclean, clock)
         self.znode_requests = ZnodeRequests(store, metadata, writer, self.leaders, clock, unreadable)
         self._logs = logs
-        self._began_epoch = 0  # in which this broker has last begun to decide
-        self._order_sender: OrderSender | None = None  # none while this broker is alone
-        self._has_company = trio.Event()
-        self._majority: Majority | None = None
+        self._active_epoch = 0  # The last controller epoch in which this broker has become active.
+        self._channels: OrderSender | None = None  # This is None while the broker is alone.
+        self._has_other_brokers = trio.Event()
+        self._isolation_check: Majority | None = None
         metadata.subscribe(self._image_changed)
         self.configs = ConfigAdmin(broker_id, store, writer, config, unreadable, clock, check_change)
 
     @property
     def active(self) -> bool:
-        """Is this broker the controller?"""
+        """Whether this broker is the controller."""
         return self._metadata.image.controller_id == self._broker_id
 
     async def start(self, cluster_id: str, broker: BrokerImage, died: bool = False) -> BrokerImage:
-        """Register this broker, stand for election, load the cluster and make it the image.
+        """Register this broker, take part in the controller election, load the metadata, and return the registration.
 
-        cluster_id: from `broker_registration.prepare`. broker: this one; its epoch is not known yet. died: its last run was
-        killed, so that all that it leads gets a new leader epoch. Returns the registration.
+        Args:
+            broker: This broker, without an epoch yet.
+            died: Its last run ended uncleanly, so every partition that it leads gets a new leader epoch.
 
-        Raises: StartError, ZkError.
+        Raises:
+            StartError, ZkError: The broker cannot join the cluster.
         """
-        broker, leadership = await broker_registration.join(self._store, broker, self._clock.now_ms())
-        leads = leadership.controller_id == self._broker_id
-        image = ClusterImage(cluster_id, leadership.controller_id, leadership.epoch)
+        broker, term = await broker_registration.join(self._store, broker, self._clock.now_ms())
+        leads = term.controller_id == self._broker_id
+        image = ClusterImage(cluster_id, term.controller_id, term.epoch)
         self._writer.intact = None if died else self._broker_id
-        await self._writer.start(image, leadership.version if leads else -1)
+        await self._writer.start(image, term.version if leads else -1)
         if leads:
-            await self._begin(leadership)
+            await self._activate(term)
         return broker
 
     def _image_changed(self, _old: ClusterImage, new: ClusterImage) -> None:
         if len(new.brokers) > 1:
-            self._has_company.set()
-        if self._order_sender is not None:
-            self._order_sender.changed(new)
+            self._has_other_brokers.set()
+        if self._channels is not None:
+            self._channels.changed(new)
 
     async def announce(self) -> None:
-        """Tell the other brokers what is decided here, as long as this one is the controller: until cancelled."""
-        await self._has_company.wait()
-        # Their messages cost a single broker's start.
+        """Send decisions to the other brokers and handle their notifications. This runs during a controller term."""
+        await self._has_other_brokers.wait()
+        # These imports would slow down the startup of a single broker.
         from pykbroker.server.controller.isr_in_znodes import follow_written_isrs
         from pykbroker.server.controller.offline_replicas import OfflineReplicas
         from pykbroker.server.controller.order_sender import OrderSender
@@ -143,11 +149,11 @@ class Controller:
             self._broker_id,
             self.leaders,
             self._logs.offline,
-            lambda broker_id: order_sender.tell_again(broker_id),
+            lambda broker_id: channels.tell_again(broker_id),
         )
-        order_sender = OrderSender(self._broker_id, self._connect, deletions.heard, offline.heard)
-        self._order_sender = order_sender
-        self._order_sender.changed(self._metadata.image)
+        channels = OrderSender(self._broker_id, self._connect, deletions.heard, offline.heard)
+        self._channels = channels
+        self._channels.changed(self._metadata.image)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(deletions.run)
@@ -155,46 +161,46 @@ class Controller:
                 nursery.start_soon(offline.run)
                 nursery.start_soon(self.leaders.run)
                 nursery.start_soon(follow_written_isrs, self._store, self._writer, self.leaders)
-                await order_sender.run()
+                await channels.run()
         finally:
-            self._order_sender = None
+            self._channels = None
 
     async def majority_lost(self) -> None:
-        """Returns when this controller reaches fewer than half of the brokers."""
-        await self._has_company.wait()
-        if self._majority is None:
+        """Wait until this controller reaches fewer than half of the brokers."""
+        await self._has_other_brokers.wait()
+        if self._isolation_check is None:
             from pykbroker.server.controller.majority import Majority
 
-            self._majority = Majority(self._broker_id, lambda: self._metadata.image, self._connect)
-        await self._majority.lost()
+            self._isolation_check = Majority(self._broker_id, lambda: self._metadata.image, self._connect)
+        await self._isolation_check.lost()
 
-    async def take_over(self, leadership: ControllerTerm) -> None:
-        """This broker has won the election. What fails half-way is to be asked for again; what is done is not done twice.
+    async def take_over(self, term: ControllerTerm) -> None:
+        """Become the active controller after winning the election.
 
-        Raises: ZkError, ApiError.
+        After a ZkError or an ApiError, call this again. A completed takeover is not repeated.
         """
-        if leadership.epoch == self._began_epoch:
+        if term.epoch == self._active_epoch:
             return
-        logger.info("this broker is the controller now, of epoch %d", leadership.epoch)
-        image = self._metadata.image.with_controller(leadership.controller_id, leadership.epoch)
-        await self._writer.start(image, leadership.version)
-        await self._begin(leadership)
+        logger.info("Became the controller in epoch %d", term.epoch)
+        image = self._metadata.image.with_controller(term.controller_id, term.epoch)
+        await self._writer.start(image, term.version)
+        await self._activate(term)
 
     @property
     def epoch_version(self) -> int:
-        """Of /controller_epoch, which every write of this controller checks; -1: it is not the controller."""
+        """The version of /controller_epoch that every write of this controller checks, or -1 if it is not active."""
         return self._writer.epoch_version
 
-    async def _begin(self, leadership: ControllerTerm) -> None:
+    async def _activate(self, term: ControllerTerm) -> None:
         await self.leaders.begin()
-        self._began_epoch = leadership.epoch
+        self._active_epoch = term.epoch
 
     async def resign(self, controller_id: int) -> None:
-        """Another broker is the controller."""
+        """Stop acting as the controller, because `controller_id` now holds the role."""
         await self._writer.resign(controller_id)
 
     async def brokers_are(self, brokers: Mapping[int, BrokerImage]) -> None:
-        """These are registered now; what follows from it is the controller's to decide. Raises: ApiError."""
+        """Apply a new set of registered brokers. On the controller this elects leaders, and may raise ApiError."""
         if self.active:
             await self.leaders.brokers_are(brokers)
             return
@@ -202,70 +208,69 @@ class Controller:
             if brokers != image.brokers:
                 self._metadata.swap(image._replace(brokers=dict(brokers)))
 
-    async def _has_new_brokers(self) -> bool:
+    async def _discover_new_brokers(self) -> bool:
         try:
             known = self._metadata.image.brokers
             brokers = await self.registered_brokers.read(known)
             if brokers.keys() <= known.keys():
                 return False
             await self.brokers_are(brokers)
-        except (ZkError, ApiError):  # who watches the brokers tells of it
+        except (ZkError, ApiError):  # The task that watches the brokers reports the error.
             return False
         return True
 
     async def broker_leaves(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
-        """See Leaders.broker_leaves; returns when the others know who leads now. Raises: ApiError."""
+        """Run `PartitionStateMachine.controlled_shutdown`, and wait until the other brokers know the new leaders."""
         registered = self._metadata.image.brokers.get(broker_id)
-        if self._order_sender is not None and registered is not None and broker_epoch >= registered.epoch:
-            with trio.move_on_after(LONGEST_TELLING_S):
-                await self._order_sender.stop_following(broker_id)
+        if self._channels is not None and registered is not None and broker_epoch >= registered.epoch:
+            with trio.move_on_after(PROPAGATION_TIMEOUT_S):
+                await self._channels.stop_following(broker_id)
         remaining = await self.leaders.broker_leaves(broker_id, broker_epoch)
-        await self._told()
+        await self._wait_propagated()
         return remaining
 
     async def elect_leaders(
-        self, places: Iterable[TopicPartition] | None, unclean: bool = False
+        self, keys: Iterable[TopicPartition] | None, unclean: bool = False
     ) -> dict[TopicPartition, ApiError | None]:
-        """See Leaders.elect. places: None for all partitions, and then only those are answered that needed it.
+        """Run `PartitionStateMachine.elect`, and wait until the other brokers know the result.
 
-        Raises: ApiError.
+        None selects all partitions, and the result then omits those that needed no election.
         """
         image = self._metadata.image
-        every = ((name, each.index) for name, topic in image.topics.items() for each in topic.partitions)
-        outcome = await self.leaders.elect(every if places is None else places, unclean)
-        await self._told()
-        if places is not None:
+        all_keys = ((name, each.index) for name, topic in image.topics.items() for each in topic.partitions)
+        outcome = await self.leaders.elect(all_keys if keys is None else keys, unclean)
+        await self._wait_propagated()
+        if keys is not None:
             return outcome
         return {
-            place: error
-            for place, error in outcome.items()
+            key: error
+            for key, error in outcome.items()
             if error is None or error.code != ErrorCode.ELECTION_NOT_NEEDED
         }
 
     async def reassign(
-        self, wanted: Mapping[TopicPartition, Replicas | None], resize: bool = True
+        self, targets: Mapping[TopicPartition, Replicas | None], resize: bool = True
     ) -> dict[TopicPartition, ApiError | None]:
-        """See Leaders.reassign. Raises: ApiError."""
-        outcome = await self.leaders.reassign(wanted, resize)
-        lacking = [
-            place
-            for place, error in outcome.items()
+        """Run `PartitionStateMachine.reassign`, and retry rejected assignments if new brokers have registered."""
+        outcome = await self.leaders.reassign(targets, resize)
+        rejected = [
+            key
+            for key, error in outcome.items()
             if error is not None and error.code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
         ]
-        if lacking and await self._has_new_brokers():
-            outcome |= await self.leaders.reassign({each: wanted[each] for each in lacking}, resize)
-        await self._told()
+        if rejected and await self._discover_new_brokers():
+            outcome |= await self.leaders.reassign({each: targets[each] for each in rejected}, resize)
+        await self._wait_propagated()
         return outcome
 
     async def compare_logs(self) -> None:
-        """Decide who leads where everybody was away, until cancelled."""
+        """Run a log comparison whenever a partition needs one, until cancelled."""
         seen = ClusterImage()
         while True:
             image = self._metadata.image
             if self.leaders.to_compare(seen):
-                from pykbroker.server.controller.log_comparison import (
-                    LogComparison,  # for the day after a power cut
-                )
+                # Only a power cut or a lost disk needs this module.
+                from pykbroker.server.controller.log_comparison import LogComparison
 
                 await LogComparison(
                     self._broker_id, self._metadata, self.leaders, self._connect, self._logs.log_ends
@@ -276,22 +281,22 @@ class Controller:
                 await self._metadata.wait_change()
 
     async def keep_balance(self) -> None:
-        """Have brokers lead what they are the first replicas of (auto.leader.rebalance.enable), until cancelled."""
-        await trio.sleep(FIRST_BALANCE_S)
+        """Run preferred leader elections periodically (`auto.leader.rebalance.enable`), until cancelled."""
+        await trio.sleep(FIRST_REBALANCE_DELAY_S)
         while True:
             config = self._config()
             if config.boolean("auto.leader.rebalance.enable"):
                 try:
                     await self.leaders.balance(config.integer("leader.imbalance.per.broker.percentage"))
                 except ApiError as error:
-                    logger.warning("leaders cannot be balanced now: %s", error)
+                    logger.warning("Cannot rebalance leaders: %s", error)
             await trio.sleep(config.integer("leader.imbalance.check.interval.seconds"))
 
     def hold(self) -> AbstractAsyncContextManager[ClusterImage]:
-        """See ClusterWriter.hold."""
+        """See `ClusterWriter.hold`."""
         return self._writer.hold()
 
-    async def _told(self) -> None:
-        if self._order_sender is not None:
-            with trio.move_on_after(LONGEST_TELLING_S):
-                await self._order_sender.wait_told(self._metadata.image.brokers)
+    async def _wait_propagated(self) -> None:
+        if self._channels is not None:
+            with trio.move_on_after(PROPAGATION_TIMEOUT_S):
+                await self._channels.wait_told(self._metadata.image.brokers)

@@ -1,8 +1,9 @@
-"""Notes of who may lead besides the ISR, and whom the notes let lead (core/controller/eligible_leaders.py has the theory).
+"""Recording and reading eligible leader replicas. core/controller/eligible_leaders.py has the rules.
 
-A note counts as long as the topic's settings are in the version that it names. So whoever writes or reads one asks the store
-for that version. Right after a change of settings no version counts, because a leader may not have heard of the change yet.
-Where the store does not answer, nobody is noted and nobody may lead: the partition waits, and loses nothing.
+An entry is valid only for one version of the topic's configuration, so both writing and reading look up that version in
+the metadata store. Shortly after a configuration change no version counts, because a leader may not know of the change
+yet. If the store does not respond, nothing is recorded and no replica is eligible: the partition waits, but it loses
+nothing.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pykbroker.server.cluster.pipelined import each_of
 from zk.errors import ZkError
 from zk.store import Store
 
-HEARD_MS = 60_000  # after which every broker goes by a topic's new settings
+CONFIG_PROPAGATION_MS = 60_000  # After this time, every broker is assumed to use a topic's new configuration.
 
 
 class EligibleNotes:
@@ -29,44 +30,46 @@ class EligibleNotes:
         self._clock = clock
 
     async def noted(self, before: ClusterImage, image: ClusterImage) -> ClusterImage:
-        """The image with those noted that have left an ISR since `before` which is too small now."""
+        """Return `image` with the eligible replicas recorded for each changed partition that is now under min ISR."""
         changed = changes(before, image)
-        small = {
+        under_min_isr = {
             name
             for name, partitions in changed.items()
             if any(is_too_small(each, image.topics[name].config) for each in partitions)
         }
-        versions = await self._settled_versions(small)
+        versions = await self._settled_versions(under_min_isr)
 
-        def with_note(topic: TopicImage, now: PartitionImage) -> PartitionImage:
-            was, version = before.topics[topic.name].partitions[now.index], versions.get(topic.name)
-            if now is was:
-                return now
+        def with_eligible(topic: TopicImage, new: PartitionImage) -> PartitionImage:
+            old, version = before.topics[topic.name].partitions[new.index], versions.get(topic.name)
+            if new is old:
+                return new
             eligible = None
-            if version is not None and is_too_small(now, topic.config):
-                eligible = eligible_after(was, now, version)
-            return now if eligible == now.eligible else now._replace(eligible=eligible)
+            if version is not None and is_too_small(new, topic.config):
+                eligible = eligible_after(old, new, version)
+            return new if eligible == new.eligible else new._replace(eligible=eligible)
 
-        return changed_partitions(image, with_note, changed)
+        return changed_partitions(image, with_eligible, changed)
 
-    async def electable(self, image: ClusterImage, lives: Lives) -> dict[TopicPartition, tuple[int, ...]]:
-        """Of partitions that nobody in sync can lead."""
+    async def electable(
+        self, image: ClusterImage, incarnations: Lives
+    ) -> dict[TopicPartition, tuple[int, ...]]:
+        """Return the eligible replicas of the partitions that have no intact ISR member."""
         waiting = {
             (topic.name, each.index): each
             for topic in image.topics.values()
             for each in topic.partitions
-            if each.eligible is not None and not whole_replicas(each, lives)
+            if each.eligible is not None and not whole_replicas(each, incarnations)
         }
         versions = await self._settled_versions({name for name, _ in waiting})
-        return {place: electable(each, lives, versions.get(place[0])) for place, each in waiting.items()}
+        return {key: electable(each, incarnations, versions.get(key[0])) for key, each in waiting.items()}
 
     async def _settled_versions(self, topics: Collection[str]) -> dict[str, int | None]:
-        """Of the topics' settings as the store has them now; None if a broker may not have heard of them yet."""
+        """Return the stored version of each topic's configuration, or None if a broker may not know it yet."""
         store = self._store
 
         async def version(topic: str) -> int | None:
             stat = await store.exists(znodes.topic_config_path(topic))
-            if stat is None or self._clock.now_ms() - stat.mtime < HEARD_MS:
+            if stat is None or self._clock.now_ms() - stat.mtime < CONFIG_PROPAGATION_MS:
                 return None
             return stat.version
 

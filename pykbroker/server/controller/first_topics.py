@@ -1,6 +1,6 @@
-"""Topics that are to be there from the start on (pykbroker.create.topics; KAFKA_CREATE_TOPICS of an old image).
+"""The topics to create at startup (`pykbroker.create.topics`, or KAFKA_CREATE_TOPICS of an old Docker image).
 
-Each is NAME:PARTITIONS:REPLICAS, and maybe :POLICY. What exists already stays as it is.
+Each entry is NAME:PARTITIONS:REPLICAS[:POLICY]. Existing topics are not changed.
 """
 
 from __future__ import annotations
@@ -17,52 +17,60 @@ from wire.errors import ErrorCode
 logger = get_logger(__name__)
 
 SETTING = "pykbroker.create.topics"
-PATIENCE_S = 120.0  # for other brokers, which may be about to start
-LOOK_AGAIN_S = 0.5
-FOR_NOW = (ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.NOT_CONTROLLER)
+PATIENCE_S = 120.0  # How long to wait for other brokers to start.
+RETRY_S = 0.5
+RETRIABLE_ERRORS = (
+    ErrorCode.INVALID_REPLICATION_FACTOR,
+    ErrorCode.LEADER_NOT_AVAILABLE,
+    ErrorCode.NOT_CONTROLLER,
+)
 
-Create = Callable[[Sequence[NewTopic]], Awaitable[Sequence[object]]]
-"""Gives an ApiError for each topic that cannot be."""
+CreateTopics = Callable[[Sequence[NewTopic]], Awaitable[Sequence[object]]]
+"""Creates topics, and returns an ApiError for each one that it cannot create."""
 
 
 def wanted_topics(texts: Iterable[str]) -> list[NewTopic]:
-    """Raises: ConfigError."""
-    found = []
+    """Parse the entries of the setting, or raise ConfigError."""
+    topics = []
     for text in texts:
         name, *numbers = text.split(":")
         policy = numbers.pop() if len(numbers) == 3 else ""
         if not name or len(numbers) != 2 or not all(each.isdecimal() for each in numbers):
             raise ConfigError(
-                SETTING, text, "not NAME:PARTITIONS:REPLICAS[:POLICY], such as orders:3:1:compact"
+                SETTING, text, "expected NAME:PARTITIONS:REPLICAS[:POLICY], such as orders:3:1:compact"
             )
         partitions, replicas = map(int, numbers)
-        found.append(
+        topics.append(
             NewTopic(name, partitions, replicas, config={"cleanup.policy": policy} if policy else {})
         )
-    return found
+    return topics
 
 
 async def create_first_topics(
-    wanted: Sequence[NewTopic], create: Create, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    topics: Sequence[NewTopic],
+    create: CreateTopics,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Has begun when all that can be there now is. Others may need brokers that are about to start."""
-    has_begun = False
+    """Create the topics. The task counts as started after the first attempt, and then retries those that need more
+    brokers.
+    """
+    has_started = False
     with trio.move_on_after(PATIENCE_S):
-        while wanted:
-            results = await create(wanted)
-            if not has_begun:
+        while topics:
+            results = await create(topics)
+            if not has_started:
                 task_status.started()
-                has_begun = True
-            refused = [
+                has_started = True
+            failures = [
                 (topic, error)
-                for topic, error in zip(wanted, results, strict=True)
+                for topic, error in zip(topics, results, strict=True)
                 if isinstance(error, ApiError)
             ]
-            for topic, error in refused:
-                if error.code not in (*FOR_NOW, ErrorCode.TOPIC_ALREADY_EXISTS):
-                    logger.error("topic %s of %s cannot be created: %s", topic.name, SETTING, error)
-            wanted = [topic for topic, error in refused if error.code in FOR_NOW]
-            if wanted:
-                await trio.sleep(LOOK_AGAIN_S)
-    for topic in wanted:
-        logger.error("topic %s of %s was not created: there are not enough brokers", topic.name, SETTING)
+            for topic, error in failures:
+                if error.code not in (*RETRIABLE_ERRORS, ErrorCode.TOPIC_ALREADY_EXISTS):
+                    logger.error("Cannot create topic %s from %s: %s", topic.name, SETTING, error)
+            topics = [topic for topic, error in failures if error.code in RETRIABLE_ERRORS]
+            if topics:
+                await trio.sleep(RETRY_S)
+    for topic in topics:
+        logger.error("Gave up creating topic %s from %s: there are not enough brokers", topic.name, SETTING)

@@ -1,23 +1,25 @@
-"""ISRs that leaders write into the znodes themselves, while the controller does not answer them.
+"""ISR shrinks that a leader writes directly to ZooKeeper while the controller does not respond.
 
-Theory of operation. A leader that cannot reach the controller may still reach the znodes and its clients. If it has lost a
-follower as well, nobody takes that out of the ISR, and writes with acks=all wait for as long as it lasts. So the leader does
-it, as all of Kafka's leaders did before there was AlterPartition: it writes the partition's state, and below
-/isr_change_notification which partitions those are. The controller reads them again and tells the others. Apache Kafka's
-controller with ZooKeeper understands it to this day. (Kafka: KafkaController.processIsrChangeNotification)
+A leader that cannot reach the controller may still reach ZooKeeper and its clients. If it also loses a follower, that
+follower stays in the ISR, and writes with `acks=all` block for as long as the outage lasts. So the leader shrinks the
+ISR itself, as all Kafka leaders did before AlterPartition. It writes the partition state, and names the partition below
+/isr_change_notification. The controller reads the state again and informs the other brokers. Kafka's ZooKeeper-based
+controller still supports this.
 
-It can do no harm, however many believe to decide:
+It is safe however many brokers consider themselves in charge:
 
-    another state stands there   the write is for one version of the znode, in which this broker leads in this leader epoch;
-                                 so of a leader and a controller that write at once one fails, and looks again
-    the session is over          the same transaction checks that this broker is registered
-    nobody comes in              the new ISR is a part of the old one, so all that is committed is on all of it
-    nothing is gained            an ISR smaller than min.insync.replicas commits nothing: it is left to the controller, which
-                                 notes who may lead besides (core/controller/eligible_leaders.py)
+1. The write is conditional on a znode version in which this broker leads in this leader epoch. If a leader and a
+   controller write at the same time, one of them fails and reads the state again.
+2. The same transaction checks that this broker is registered, so it fails after the session has expired.
+3. The new ISR is a subset of the old one, so all of its members have all committed records.
+4. The ISR never falls below `min.insync.replicas`. Such an ISR could commit nothing, so that change is left to the
+   controller, which records the eligible leader replicas (core/controller/eligible_leaders.py).
 
-In that last case nobody can write to this leader with acks=all, but perhaps to another one. So it asks the controller in the
-same place to have others lead, with a field of ours that Kafka's controller passes over. The controller does then what it
-does for a broker whose disk has failed. The leader finds that in the znodes, and sends its clients away.
+In that last case the leader is *isolated*: it cannot serve `acks=all`, but another leader perhaps could. It then asks
+for other leaders in a notification, with an added field that Kafka's controller ignores. Our controller treats the
+replicas as offline. The leader sees the result in ZooKeeper and rejects its clients.
+
+Kafka counterpart: KafkaController.processIsrChangeNotification.
 """
 
 from __future__ import annotations
@@ -44,12 +46,12 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 RETRY_S = 0.5
-WRITTEN_AT_ONCE = 100  # partitions: some ten kilobytes
-ASKED_AT_ONCE = 1000  # partitions: 300 KB at most, and a znode holds a megabyte
+WRITTEN_AT_ONCE = 100  # A transaction with this many partitions takes some tens of kilobytes.
+ASKED_AT_ONCE = 1000  # This many partitions take at most 300 KB, and a znode holds one megabyte.
 
 
 class LedPartition(NamedTuple):
-    """A partition as its leader knows it. isr: what it is to be; None: as it is."""
+    """A partition as its leader knows it. `isr` is the smaller ISR to write, or None to only read the state."""
 
     topic: str
     partition: int
@@ -62,11 +64,11 @@ class LedPartition(NamedTuple):
 async def write_smaller(
     store: Store, broker_id: int, image: ClusterImage, led: Sequence[LedPartition]
 ) -> dict[TopicPartition, PartitionImage]:
-    """The states that stand there now, of partitions that this broker still leads in the same leader epoch, or that others
-    lead by now. One that has changed since the leader heard of it stays as it is: the controller's answer may have got lost.
-    image: as the leader knows it.
+    """Write the smaller ISRs, and return the states that are stored now.
 
-    Raises: ZkError.
+    The result covers the partitions that this broker still leads in the same epoch, and those that another broker leads
+    by now. A state that is newer than the leader's is not overwritten, because the controller's response may have been
+    lost. This may raise ZkError.
     """
 
     async def read(each: LedPartition) -> PartitionImage | None:
@@ -80,87 +82,87 @@ async def write_smaller(
                 return with_lives(state, stat.mzxid, image.brokers)
         return None
 
-    found: dict[TopicPartition, PartitionImage] = {}
+    states: dict[TopicPartition, PartitionImage] = {}
     smaller: dict[TopicPartition, PartitionImage] = {}
     for each, state in zip(led, await each_of(led, read), strict=True):
         if state is None:
             continue
-        place = each.topic, each.partition
+        key = each.topic, each.partition
         if each.isr is None or state.partition_epoch != each.partition_epoch:
-            found[place] = state
+            states[key] = state
         else:
-            smaller[place] = state._replace(
+            smaller[key] = state._replace(
                 isr=each.isr,
                 partition_epoch=state.partition_epoch + 1,
                 leader_recovery_state=0,
-                eligible=None,  # that is for ISRs that are too small
+                eligible=None,  # Only an ISR below min.insync.replicas has eligible replicas.
                 whole=lives_in(state, each.isr, {}),
             )
-    places = list(smaller)
-    for start in range(0, len(places), WRITTEN_AT_ONCE):
-        together = {place: smaller[place] for place in places[start : start + WRITTEN_AT_ONCE]}
+    keys = list(smaller)
+    for start in range(0, len(keys), WRITTEN_AT_ONCE):
+        batch = {key: smaller[key] for key in keys[start : start + WRITTEN_AT_ONCE]}
         try:
-            await store.multi(_steps(broker_id, image.controller_epoch, together))
+            await store.multi(_shrink_transaction(broker_id, image.controller_epoch, batch))
         except MultiError as error:
-            logger.debug(
-                "%d ISRs are not written, since something else stands there: %s", len(together), error
-            )
+            logger.debug("Did not write %d ISRs, because the stored state has changed: %s", len(batch), error)
             continue
         logger.warning(
-            "the controller does not answer: %d partitions go on without followers that are lost",
-            len(together),
+            "Shrank the ISRs of %d partitions directly in ZooKeeper: the controller does not respond",
+            len(batch),
         )
-        found |= together
-    return found
+        states |= batch
+    return states
 
 
 async def ask_for_others(
-    store: Store, broker_id: int, places: Sequence[TopicPartition], asked: str | None
+    store: Store, broker_id: int, keys: Sequence[TopicPartition], previous: str | None
 ) -> str | None:
-    """Have others lead these. asked: what this returned the last time; nothing is asked anew before that was read.
+    """Ask the controller to elect other leaders for these partitions, and return the path of the request's znode.
 
-    Raises: ZkError.
+    `previous` is the result of the last call. No new request is made while that znode exists. This may raise ZkError.
     """
-    if not places or (asked is not None and await store.exists(asked) is not None):
-        return asked
+    if not keys or (previous is not None and await store.exists(previous) is not None):
+        return previous
     logger.warning(
-        "this broker reaches too few others to write to %d partitions: others are to lead them", len(places)
+        "Requesting other leaders for %d partitions: this broker reaches too few replicas to commit writes",
+        len(keys),
     )
-    data = znodes.format_isr_change(places[:ASKED_AT_ONCE], broker_id)
+    data = znodes.format_isr_change(keys[:ASKED_AT_ONCE], broker_id)
     return await store.create(znodes.ISR_CHANGE_PREFIX, data, ephemeral=True, sequential=True)
 
 
-def _steps(
+def _shrink_transaction(
     broker_id: int, controller_epoch: int, states: Mapping[TopicPartition, PartitionImage]
 ) -> list[Step]:
     return [
         Check(znodes.broker_path(broker_id)),
         *(
             SetData(
-                znodes.state_path(*place),
+                znodes.state_path(*key),
                 znodes.format_state(each, controller_epoch),
                 each.partition_epoch - 1,
             )
-            for place, each in states.items()
+            for key, each in states.items()
         ),
         Create(znodes.ISR_CHANGE_PREFIX, znodes.format_isr_change(states), sequential=True),
     ]
 
 
-async def follow_written_isrs(store: Store, writer: ClusterWriter, leaders: Leaders) -> None:
-    """The controller's part, while this broker is it: until cancelled."""
+async def follow_written_isrs(store: Store, writer: ClusterWriter, state_machine: Leaders) -> None:
+    """Handle the leaders' notifications on the controller, until cancelled."""
 
-    async def take(path: str, data: bytes | None) -> None:
-        """Raises: ZkError, ApiError, MalformedZnode."""
-        places = {(each.topic, each.partition) for each in znodes.parse_partition_orders(path, data)}
+    async def handle(path: str, data: bytes | None) -> None:
+        keys = {(each.topic, each.partition) for each in znodes.parse_partition_orders(path, data)}
         async with writer.change() as image:
-            if await leaders.read_again(image, places) is not image:
-                topics = ", ".join(sorted({topic for topic, _ in places}))
-                logger.info("leaders have written ISRs themselves, of %s", shortened(topics))
-        cut_off = znodes.parse_cut_off(path, data)
-        if cut_off is not None:
-            found = {place: writer.image.partition(*place) for place in places}
-            led = {place for place, each in found.items() if each is not None and each.leader == cut_off}
-            await leaders.replicas_offline(cut_off, led, "which does not reach the others")
+            if await state_machine.read_again(image, keys) is not image:
+                topics = ", ".join(sorted({topic for topic, _ in keys}))
+                logger.info(
+                    "Leaders have changed ISRs directly in ZooKeeper, in topics %s", shortened(topics)
+                )
+        isolated = znodes.parse_cut_off(path, data)
+        if isolated is not None:
+            states = {key: writer.image.partition(*key) for key in keys}
+            led = {key for key, each in states.items() if each is not None and each.leader == isolated}
+            await state_machine.replicas_offline(isolated, led, "it cannot reach the other replicas")
 
-    await take_each(store, znodes.ISR_CHANGES, take)
+    await take_each(store, znodes.ISR_CHANGES, handle)

@@ -1,10 +1,14 @@
-"""Who leads and who is in sync: every change of a partition's state, as the controller writes it.
+"""Every change that the controller makes to a partition's leader, ISR and replicas.
 
-Each is decided on the image under the writer's lock, written as one SetData a partition at the version that the image knows,
-and then is the image. A broker that is dead loses what it led as soon as its registration is gone; one that is about to stop
-hands it over first; a leader asks for another ISR; administrators elect leaders and move partitions to other brokers. What
-is decided stands in core/controller. Kafka counterparts: ReplicaStateMachine, PartitionStateMachine,
-KafkaController.processAlterPartition and onPartitionReassignment.
+The causes are a broker failure, a controlled shutdown, a leader's AlterPartition request, and an administrator's
+election or reassignment. core/controller makes the decisions, and its leader_election.py defines the terms.
+
+A change is decided on the metadata image under the writer's lock. It is written with one SetData per partition,
+conditional on the version in the image, and only then becomes the new image. Every method that writes raises ApiError
+if the write fails or this broker is not the controller.
+
+Kafka counterparts: PartitionStateMachine, ReplicaStateMachine, KafkaController (processAlterPartition,
+onPartitionReassignment).
 """
 
 from __future__ import annotations
@@ -55,222 +59,238 @@ from zk.operations import SetData, Step
 
 logger = get_logger(__name__)
 
-DECIDED_AT_ONCE = 100  # partitions
-ASKED_EACH_S = 0.5
+DECISION_BATCH_SIZE = 100  # The number of partitions to decide before yielding to other tasks.
+RETRY_S = 0.5
 EMPTY = ClusterImage()
 Restarted = Callable[[TopicPartition], Collection[int]]
 
 
-def nobody(_: TopicPartition) -> Collection[int]:
+def _none_restarted(_: TopicPartition) -> Collection[int]:
     return NOBODY
 
 
 class Leaders:
     def __init__(self, writer: ClusterWriter, unclean: Callable[[TopicImage], bool], clock: Clock) -> None:
-        """unclean: whether a topic may be led by a replica outside its ISR."""
+        """`unclean` returns whether a topic allows unclean leader elections."""
         self._writer = writer
-        writer.elect = self._elected
-        # Partitions that become others as soon as certain brokers are known to live.
-        self._undecided: set[TopicPartition] = set()
-        self._has_undecided = trio.Event()
-        self._notes = EligibleNotes(writer.store, clock)
+        writer.elect = self._elect_on_load
+        # The partitions that will change as soon as certain brokers are known to be responsive.
+        self._deferred: set[TopicPartition] = set()
+        self._has_deferred = trio.Event()
+        self._eligible_leaders = EligibleNotes(writer.store, clock)
         self._unclean = unclean
-        self._leaving: dict[int, int] = {}  # brokers that are about to stop, with their epochs
-        self._settled: Mapping[int, BrokerImage] = {}  # for whom all has been decided
+        self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
+        self._handled_brokers: Mapping[
+            int, BrokerImage
+        ] = {}  # The set of brokers for which all elections are done.
 
-    def _staying(self, image: ClusterImage) -> frozenset[int]:
-        """Brokers that may lead and be in sync."""
+    def _active_brokers(self, image: ClusterImage) -> frozenset[int]:
+        """Return the brokers that may lead and join ISRs: those that are not shutting down."""
         return frozenset(
-            each.id for each in image.brokers.values() if self._leaving.get(each.id, -1) < each.epoch
+            each.id for each in image.brokers.values() if self._shutting_down.get(each.id, -1) < each.epoch
         )
 
-    async def _answering(self, image: ClusterImage, living: LivingBrokers | None = None) -> frozenset[int]:
-        """Those of them that live."""
+    async def _responsive_brokers(
+        self, image: ClusterImage, living: LivingBrokers | None = None
+    ) -> frozenset[int]:
+        """Return the active brokers that respond to the controller."""
         living = living or self._writer.living(image)
         await living.ask()
-        return self._staying(image) & living.known
+        return self._active_brokers(image) & living.known
 
     async def brokers_are(self, brokers: Mapping[int, BrokerImage]) -> None:
-        """These are there now. One that runs since another epoch was dead in between. Raises: ApiError."""
+        """Elect leaders for a new set of registered brokers. A broker with a new first epoch has restarted in between."""
         async with self._writer.change() as image:
-            known = self._settled
+            known = self._handled_brokers
             if brokers == known:
                 return
-            # A broker that has its log back says so before it registers (core/controller/partitions_without_logs.py).
-            every = ((topic.name, each) for topic in image.topics.values() for each in topic.partitions)
-            image = await self.read_again(image, {(name, each.index) for name, each in every if not each.isr})
-            # The image may have heard of them since (ClusterWriter.is_behind), and their partitions may not.
+            # A broker that has its log back writes that before it registers (core/controller/partitions_without_logs.py).
+            all_partitions = (
+                (topic.name, each) for topic in image.topics.values() for each in topic.partitions
+            )
+            image = await self.read_again(
+                image, {(name, each.index) for name, each in all_partitions if not each.isr}
+            )
+            # Compare with the last elections and not with the image, which may already show the new registrations.
             restarted = {
                 each.id
                 for each in brokers.values()
                 if each.id in known and each.since != known[each.id].since
             }
-            for gone in image.brokers.keys() - brokers.keys():
-                logger.warning("broker %d is gone", gone)
-            for come in brokers.keys() - image.brokers.keys():
-                logger.info("broker %d is there", come)
-            await self._decide(image, brokers, lambda _: restarted)
-            self._settled = brokers
+            for departed in image.brokers.keys() - brokers.keys():
+                logger.warning("Broker %d has left the cluster", departed)
+            for joined in brokers.keys() - image.brokers.keys():
+                logger.info("Broker %d has joined the cluster", joined)
+            await self._run_elections(image, brokers, lambda _: restarted)
+            self._handled_brokers = brokers
 
     async def begin(self) -> None:
-        """This broker is the controller now. For who died before, others were elected when it loaded the cluster.
-
-        Raises: ApiError.
+        """Start a controller term. The partitions of brokers that died earlier got new leaders when the metadata was
+        loaded.
         """
-        self._leaving.clear()  # if the znodes were lost since its last term, later epochs have smaller numbers
+        # If the metadata was lost since the last term, broker epochs have restarted lower.
+        self._shutting_down.clear()
         async with self._writer.change() as image:
-            self._settled = image.brokers
-            await self._let_go(image.topics)
+            self._handled_brokers = image.brokers
+            await self._complete_reassignments(image.topics)
 
     async def look_at(self, topics: Collection[str]) -> None:
-        """Decide on what others have written. Only within a change. Raises: ApiError."""
+        """Elect leaders for topics that another program has written. The caller must hold the writer's lock."""
         image = self._writer.image
-        await self._decide(image, image.brokers, topics=topics)
+        await self._run_elections(image, image.brokers, topics=topics)
 
-    async def _elected(
+    async def _elect_on_load(
         self, image: ClusterImage, restarted: Mapping[TopicPartition, Collection[int]]
     ) -> ClusterImage:
-        """See ClusterWriter."""
-        after = await self._decided(image, image.brokers, lambda place: restarted.get(place, NOBODY))
-        return await self._notes.noted(image, after)
+        """Return the image with the elections that `ClusterWriter` needs when it loads the metadata."""
+        after = await self._plan_elections(image, image.brokers, lambda key: restarted.get(key, NOBODY))
+        return await self._eligible_leaders.noted(image, after)
 
-    async def _decide(
+    async def _run_elections(
         self,
         image: ClusterImage,
         brokers: Mapping[int, BrokerImage],
-        restarted: Restarted = nobody,
+        restarted: Restarted = _none_restarted,
         topics: Collection[str] | None = None,
         living: LivingBrokers | None = None,
     ) -> None:
-        """What follows where these are registered; see `_decided`. Raises: ApiError."""
-        await self._commit(await self._decided(image, brokers, restarted, topics, living))
-        await self._let_go(image.topics if topics is None else topics, living)
+        """Write the result of `_plan_elections`, and complete the reassignments that are ready."""
+        await self._commit(await self._plan_elections(image, brokers, restarted, topics, living))
+        await self._complete_reassignments(image.topics if topics is None else topics, living)
 
-    async def _decided(
+    async def _plan_elections(
         self,
         image: ClusterImage,
         brokers: Mapping[int, BrokerImage],
-        restarted: Restarted = nobody,
+        restarted: Restarted = _none_restarted,
         topics: Collection[str] | None = None,
         living: LivingBrokers | None = None,
     ) -> ClusterImage:
-        """With these brokers registered. restarted, by partition: as in `elect_leader`. topics: only these. living: if they
-        were asked.
-        """
-        now = image if brokers is image.brokers else image._replace(brokers=dict(brokers))
-        lives, living = lives_of(brokers), living or self._writer.living(now)
-        may_lead = await self._notes.electable(image, lives)
+        """Return the image with the leaders and ISRs that follow if `brokers` are registered.
 
-        undecided: set[TopicPartition] = set()
-        chosen: set[TopicPartition] = set()  # whose leaders may be dead
+        Args:
+            restarted: Returns the `restarted` argument of `elect_leader` for a partition.
+            topics: Only these topics are considered. None means all.
+            living: The result of a liveness check that the caller has already made.
+        """
+        current = image if brokers is image.brokers else image._replace(brokers=dict(brokers))
+        incarnations, living = lives_of(brokers), living or self._writer.living(current)
+        eligible_replicas = await self._eligible_leaders.electable(image, incarnations)
+
+        deferred: set[TopicPartition] = set()
+        unconfirmed: set[TopicPartition] = set()  # The partitions whose new leaders may be dead.
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
-            place = topic.name, partition.index
-            eligible = may_lead.get(place, ())
-            led = elect_leader(
-                partition, lives, restarted(place), living.known, eligible, self._unclean(topic)
+            key = topic.name, partition.index
+            eligible = eligible_replicas.get(key, ())
+            elected_state = elect_leader(
+                partition, incarnations, restarted(key), living.known, eligible, self._unclean(topic)
             )
-            if is_undecided(led, lives):
-                undecided.add(place)
-            elif led is not partition and led.leader not in living.known:
-                chosen.add(place)
-            return led
+            if is_undecided(elected_state, incarnations):
+                deferred.add(key)
+            elif elected_state is not partition and elected_state.leader not in living.known:
+                unconfirmed.add(key)
+            return elected_state
 
-        after = changed_partitions(now, change, topics)
-        if (undecided or chosen) and await living.ask():
-            undecided.clear()
-            after = changed_partitions(now, change, topics)
-        self._ask_again(undecided)
+        after = changed_partitions(current, change, topics)
+        if (deferred or unconfirmed) and await living.ask():
+            deferred.clear()
+            after = changed_partitions(current, change, topics)
+        self._defer(deferred)
         return after
 
-    def _ask_again(self, places: Collection[TopicPartition]) -> None:
-        """Decide these once more, when others may answer."""
-        if places:
-            self._undecided.update(places)
-            self._has_undecided.set()
+    def _defer(self, keys: Collection[TopicPartition]) -> None:
+        """Decide these partitions again later, when more brokers may respond."""
+        if keys:
+            self._deferred.update(keys)
+            self._has_deferred.set()
 
-    async def read_again(self, image: ClusterImage, places: Collection[TopicPartition]) -> ClusterImage:
-        """The image with what others have written of these partitions, and now that of this broker. Raises: ZkError."""
-        topics = sorted({topic for topic, _ in places} & image.topics.keys())
+    async def read_again(self, image: ClusterImage, keys: Collection[TopicPartition]) -> ClusterImage:
+        """Read these partitions' states, which others may have written, and publish and return the updated image.
+
+        This may raise ZkError.
+        """
+        topics = sorted({topic for topic, _ in keys} & image.topics.keys())
 
         async def states(topic: str) -> list[PartitionImage]:
             return await stored_partitions(
-                self._writer.store, topic, lambda each: (topic, each.index) in places, image.brokers
+                self._writer.store, topic, lambda each: (topic, each.index) in keys, image.brokers
             )
 
         stored = zip(topics, await each_of(topics, states), strict=True)
-        after = with_states(image, {(topic, each.index): each for topic, found in stored for each in found})
+        after = with_states(
+            image, {(topic, each.index): each for topic, partitions in stored for each in partitions}
+        )
         if after is not image:
             self._writer.hear(after)
         return after
 
     async def run(self) -> None:
-        """Decide what was undecided when others answer, until cancelled."""
+        """Retry the deferred decisions, until cancelled."""
         while True:
-            await self._has_undecided.wait()
-            self._has_undecided = trio.Event()
-            await trio.sleep(ASKED_EACH_S)
-            places, self._undecided = self._undecided, set()
+            await self._has_deferred.wait()
+            self._has_deferred = trio.Event()
+            await trio.sleep(RETRY_S)
+            keys, self._deferred = self._deferred, set()
             image = self._writer.image
             living = self._writer.living(image)
-            await living.ask()  # one that hangs does not hold up what else the controller does
+            # Ask outside the lock, so that a hanging broker does not block the controller.
+            await living.ask()
             try:
-                async with self._writer.change() as now:
-                    if now.brokers == image.brokers:
-                        topics = now.topics.keys() & {topic for topic, _ in places}
-                        await self._decide(now, now.brokers, topics=topics, living=living)
+                async with self._writer.change() as current:
+                    if current.brokers == image.brokers:
+                        topics = current.topics.keys() & {topic for topic, _ in keys}
+                        await self._run_elections(current, current.brokers, topics=topics, living=living)
                     else:
-                        self._ask_again(places)
+                        self._defer(keys)
             except ApiError as error:
-                logger.debug("partitions cannot be decided now: %s", error)
-                self._ask_again(places)
+                logger.debug("Cannot update partition states; retrying: %s", error)
+                self._defer(keys)
 
     def to_compare(self, seen: ClusterImage = EMPTY) -> dict[TopicPartition, PartitionImage]:
-        """Partitions whose logs have to be compared (log_comparison.py). seen: there were none in that image."""
+        """Return the partitions that wait for a log comparison. `seen` is an earlier image that had none."""
         image = self._writer.image
         known = seen.topics if seen.brokers is image.brokers else {}
-        lives = lives_of(image.brokers)
+        incarnations = lives_of(image.brokers)
         return {
             (topic.name, each.index): each
             for topic in image.topics.values()
             if known.get(topic.name) is not topic
             for each in topic.partitions
-            if awaits_comparison(each, lives)
+            if awaits_comparison(each, incarnations)
         }
 
     async def settle(self, chosen: Mapping[TopicPartition, tuple[int, int]]) -> None:
-        """Have partitions whose logs were compared led by these brokers; with each the leader epoch of its last record.
-
-        Raises: ApiError.
-        """
+        """Elect the winners of a log comparison. `chosen` has each partition's leader and the latest epoch in its logs."""
         async with self._writer.change() as image:
-            waiting, lives = self.to_compare(), lives_of(image.brokers)
+            waiting, incarnations = self.to_compare(), lives_of(image.brokers)
 
             def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
-                place = topic.name, partition.index
-                leader, last_epoch = chosen.get(place, (NO_LEADER, -1))
-                if place not in waiting or leader not in image.brokers:
+                key = topic.name, partition.index
+                leader, last_epoch = chosen.get(key, (NO_LEADER, -1))
+                if key not in waiting or leader not in image.brokers:
                     return partition
-                return led_by(partition, leader, lives, last_epoch)
+                return led_by(partition, leader, incarnations, last_epoch)
 
             topics = {topic for topic, _ in chosen if topic in image.topics}
             await self._commit(changed_partitions(image, change, topics))
 
     async def broker_leaves(self, broker_id: int, broker_epoch: int) -> list[tuple[str, int]]:
-        """Move away what it leads; what it still leads of that, because nobody else is in sync (ControlledShutdown).
+        """Move a broker's leaderships away and remove it from the ISRs (ControlledShutdown).
 
-        What has no other replica cannot be moved at all, and nobody is to wait for it.
-
-        Raises: ApiError.
+        Return the partitions that it still leads because no other replica is in sync. Partitions without other replicas
+        are left out, because waiting would not help them.
         """
         async with self._writer.change() as image:
             broker = image.brokers.get(broker_id)
             if broker is None:
-                raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no broker {broker_id}")
+                raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered")
             if -1 < broker_epoch < broker.epoch:
                 raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
-            self._leaving[broker_id] = max(broker_epoch, broker.epoch)  # it may have registered anew just now
-            after = await self._go_on_without(broker_id, image)
+            self._shutting_down[broker_id] = max(
+                broker_epoch, broker.epoch
+            )  # It may just have registered again.
+            after = await self._remove_from_isrs(broker_id, image)
             return [
                 (topic.name, each.index)
                 for topic in after.topics.values()
@@ -279,145 +299,150 @@ class Leaders:
             ]
 
     async def replicas_offline(
-        self, broker_id: int, places: Collection[TopicPartition], reason: str = "whose disk fails or is full"
+        self, broker_id: int, keys: Collection[TopicPartition], reason: str = "its disk has failed or is full"
     ) -> None:
-        """A broker cannot write these. Where another one is in sync, that leads, and nobody waits for the first.
-
-        Raises: ApiError.
-        """
+        """Remove a broker's offline replicas from their ISRs and leaderships, wherever another replica is in sync."""
         async with self._writer.change() as image:
-            after = await self._go_on_without(broker_id, image, places)
+            after = await self._remove_from_isrs(broker_id, image, keys)
         if after is not image:
             count = sum(map(len, changes(image, after).values()))
-            logger.warning("%d partitions go on without broker %d, %s", count, broker_id, reason)
+            logger.warning("Removed broker %d from the ISRs of %d partitions: %s", broker_id, count, reason)
 
-    async def _go_on_without(
-        self, broker_id: int, image: ClusterImage, places: Collection[TopicPartition] | None = None
+    async def _remove_from_isrs(
+        self, broker_id: int, image: ClusterImage, keys: Collection[TopicPartition] | None = None
     ) -> ClusterImage:
-        """places: only these. Raises: ApiError."""
-        lives, answering = lives_of(image.brokers), await self._answering(image)
+        """Remove a broker from the ISRs of these partitions, or of all for None, and return the new image."""
+        incarnations, responsive = lives_of(image.brokers), await self._responsive_brokers(image)
 
         def change(topic: TopicImage, partition: PartitionImage) -> PartitionImage:
-            if places is not None and (topic.name, partition.index) not in places:
+            if keys is not None and (topic.name, partition.index) not in keys:
                 return partition
-            return without_leaving(partition, broker_id, lives, answering)
+            return without_leaving(partition, broker_id, incarnations, responsive)
 
-        topics = None if places is None else image.topics.keys() & {topic for topic, _ in places}
+        topics = None if keys is None else image.topics.keys() & {topic for topic, _ in keys}
         after = changed_partitions(image, change, topics)
         await self._commit(after)
         return after
 
     async def elect(
-        self, places: Iterable[TopicPartition], unclean: bool = False
+        self, keys: Iterable[TopicPartition], unclean: bool = False
     ) -> dict[TopicPartition, ApiError | None]:
-        """Have partitions led as `elected` says; why not, where that cannot be. Raises: ApiError."""
+        """Run preferred or unclean elections, and return an error or None for each partition."""
         async with self._writer.change_for_client() as image:
-            lives = lives_of(image.brokers)
-            may_lead = await self._notes.electable(image, lives) if unclean else {}
+            incarnations = lives_of(image.brokers)
+            eligible_replicas = await self._eligible_leaders.electable(image, incarnations) if unclean else {}
 
-            def decide(place: TopicPartition) -> PartitionImage:
-                partition = image.partition(*place)
+            def decide(key: TopicPartition) -> PartitionImage:
+                partition = image.partition(*key)
                 if partition is None:
                     raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
-                if unclean and awaits_comparison(partition, lives):
-                    reason = "Its logs are being compared, and the replica that has most will lead."
+                if unclean and awaits_comparison(partition, incarnations):
+                    reason = (
+                        "The replicas' logs are being compared, and the most complete one will be elected."
+                    )
                     raise ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, reason)
-                return elected(partition, lives, unclean, may_lead.get(place, ()))
+                return elected(partition, incarnations, unclean, eligible_replicas.get(key, ()))
 
-            return await self._each(image, places, decide)
+            return await self._decide_each(image, keys, decide)
 
     async def balance(self, percentage: int) -> None:
-        """Give brokers back what they should lead, where that is much. Raises: ApiError."""
-        places = unbalanced(self._writer.image, percentage)
-        if places:
-            outcome = await self.elect(places)
-            given = sum(error is None for error in outcome.values())
-            logger.info("%d partitions are led by their preferred replicas again", given)
+        """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
+        keys = unbalanced(self._writer.image, percentage)
+        if keys:
+            outcome = await self.elect(keys)
+            count = sum(error is None for error in outcome.values())
+            logger.info("Elected the preferred leaders of %d partitions", count)
 
     async def reassign(
-        self, wanted: Mapping[TopicPartition, Replicas | None], resize: bool = True
+        self, requested: Mapping[TopicPartition, Replicas | None], resize: bool = True
     ) -> dict[TopicPartition, ApiError | None]:
-        """Begin to move partitions to these brokers, or call a move off (None); why not, where that cannot be.
+        """Start reassignments, or cancel those whose target is None. Return an error or None for each partition.
 
-        resize: they may get more or fewer replicas than they have. Raises: ApiError.
+        `allow_resize` allows a change of the replication factor.
         """
         async with self._writer.change_for_client() as image:
-            outcome = await self._each(
-                image, wanted, lambda place: plan_move(image, *place, wanted[place], resize)
+            outcome = await self._decide_each(
+                image, requested, lambda key: plan_move(image, *key, requested[key], resize)
             )
-            await self._let_go({topic for (topic, _), error in outcome.items() if error is None})
+            await self._complete_reassignments(
+                {topic for (topic, _), error in outcome.items() if error is None}
+            )
             return outcome
 
-    async def _each(
+    async def _decide_each(
         self,
         image: ClusterImage,
-        places: Iterable[TopicPartition],
+        keys: Iterable[TopicPartition],
         decide: Callable[[TopicPartition], PartitionImage],
     ) -> dict[TopicPartition, ApiError | None]:
-        """Write what is decided for each."""
+        """Write the result of `decide` for each partition, and return an error or None for each."""
         outcome: dict[TopicPartition, ApiError | None] = {}
         decided: dict[str, dict[int, PartitionImage]] = {}
-        for place in places:
-            if outcome and len(outcome) % DECIDED_AT_ONCE == 0:
+        for key in keys:
+            if outcome and len(outcome) % DECISION_BATCH_SIZE == 0:
                 await trio.lowlevel.checkpoint()
             try:
-                decided.setdefault(place[0], {})[place[1]] = decide(place)
-                outcome[place] = None
+                decided.setdefault(key[0], {})[key[1]] = decide(key)
+                outcome[key] = None
             except ApiError as error:
-                outcome[place] = error
-        await self._commit(replaced(image, decided))
+                outcome[key] = error
+        await self._commit(_with_partitions(image, decided))
         return outcome
 
-    async def _let_go(self, topics: Iterable[str], living: LivingBrokers | None = None) -> None:
-        """The former replicas of partitions that have arrived where they were moved to, if the new ones live: with their
-        logs the former ones give up what others may have lost meanwhile.
+    async def _complete_reassignments(
+        self, topics: Iterable[str], living: LivingBrokers | None = None
+    ) -> None:
+        """Complete the reassignments whose target replicas are in sync and responsive.
+
+        The check for responsiveness matters because the removed replicas delete their logs, which may hold records that
+        a failed target replica has lost in the meantime.
         """
         image = self._writer.image
-        lives = lives_of(image.brokers)
+        incarnations = lives_of(image.brokers)
 
-        def change(answering: Collection[int], _: TopicImage, partition: PartitionImage) -> PartitionImage:
-            return arrived(partition, lives, answering)
+        def change(responsive: Collection[int], _: TopicImage, partition: PartitionImage) -> PartitionImage:
+            return arrived(partition, incarnations, responsive)
 
-        arriving = changes(image, changed_partitions(image, partial(change, lives), topics))
-        if not arriving:
+        ready = changes(image, changed_partitions(image, partial(change, incarnations), topics))
+        if not ready:
             return
-        answering = await self._answering(image, living)
-        after = changed_partitions(image, partial(change, answering), arriving)
-        moved = changes(image, after)
-        if moved != arriving:
-            self._ask_again([(name, each.index) for name, found in arriving.items() for each in found])
-        if moved:
-            logger.info("moved %d partitions", sum(map(len, moved.values())))
+        responsive = await self._responsive_brokers(image, living)
+        after = changed_partitions(image, partial(change, responsive), ready)
+        completed = changes(image, after)
+        if completed != ready:
+            self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])
+        if completed:
+            logger.info("Completed the reassignment of %d partitions", sum(map(len, completed.values())))
             await self._commit(after)
 
     async def alter_isr(
-        self, broker_id: int, broker_epoch: int, wanted: Mapping[TopicIdPartition, IsrChange]
+        self, broker_id: int, broker_epoch: int, requested: Mapping[TopicIdPartition, IsrChange]
     ) -> dict[TopicIdPartition, PartitionImage | ErrorCode]:
-        """What a leader asks for; the state that is written, or why it is not. Raises: ApiError."""
+        """Handle a leader's AlterPartition request, and return the new state or an error code for each partition."""
         async with self._writer.change() as image:
             broker = image.brokers.get(broker_id)
             if broker is None or broker.epoch != broker_epoch:
                 raise ApiError(ErrorCode.STALE_BROKER_EPOCH)
             results: dict[TopicIdPartition, PartitionImage | ErrorCode] = {}
             accepted: dict[str, dict[int, PartitionImage]] = {}
-            staying = {each: image.brokers[each] for each in self._staying(image)}
-            for place, change in wanted.items():
-                if results and len(results) % DECIDED_AT_ONCE == 0:
+            active = {each: image.brokers[each] for each in self._active_brokers(image)}
+            for key, change in requested.items():
+                if results and len(results) % DECISION_BATCH_SIZE == 0:
                     await trio.lowlevel.checkpoint()
-                topic = image.topic_by_id(place[0])
-                result = results[place] = judged(staying, topic, place[1], broker_id, change)
+                topic = image.topic_by_id(key[0])
+                result = results[key] = judged(active, topic, key[1], broker_id, change)
                 if topic is not None and not isinstance(result, ErrorCode):
-                    accepted.setdefault(topic.name, {})[place[1]] = result
-            await self._commit(replaced(image, accepted))
-            await self._let_go(accepted)
+                    accepted.setdefault(topic.name, {})[key[1]] = result
+            await self._commit(_with_partitions(image, accepted))
+            await self._complete_reassignments(accepted)
             return results
 
     async def _commit(self, image: ClusterImage) -> None:
-        """Write what is another thing in this image than in that of now. Raises: ApiError."""
+        """Write the differences between `image` and the current image."""
         before = self._writer.image
         if image is before:
             return
-        image = await self._notes.noted(before, image)
+        image = await self._eligible_leaders.noted(before, image)
         groups: list[list[Step]] = []
         for name, partitions in changes(before, image).items():
             topic, known = image.topics[name], before.topics[name].partitions
@@ -428,8 +453,10 @@ class Leaders:
         await self._writer.commit(groups, image)
 
 
-def replaced(image: ClusterImage, partitions: Mapping[str, Mapping[int, PartitionImage]]) -> ClusterImage:
-    """The image with these in place of its own, by topic and index."""
+def _with_partitions(
+    image: ClusterImage, partitions: Mapping[str, Mapping[int, PartitionImage]]
+) -> ClusterImage:
+    """Return the image with these partitions replaced, by topic and index."""
     return changed_partitions(
         image, lambda topic, each: partitions[topic.name].get(each.index, each), partitions
     )

@@ -1,16 +1,19 @@
-"""Whose log goes on furthest, when everybody in sync was away and may have lost records (a power cut).
+"""Choosing the most complete log when no ISR member is intact, as after a power cut
+(core/controller/leader_election.py).
 
-A record counts as committed when all in sync have it, on the disk or not. Machines that stop lose what was not flushed,
-each another part; and whoever leads has the others cut their logs to its own. So the controller elects nobody at first, and
-asks those that are back for the ends of their logs. It decides when all replicas have answered, and after LONGEST_WAIT_S
-with what is known by then; after FOR_MORE_S where a broker has told of a longer log, and is away again.
-Of two logs the one with the later leader epoch in its last record goes on further, or else the
-longer one: it has every committed record that any of them has. That holds for replicas outside the ISR, too. They may have
-left it moments before the last machine in it stopped.
+A record is committed when all ISR members have it, whether or not they have flushed it. Machines that lose power each
+lose a different unflushed tail, and followers truncate their logs to match the leader. So the controller elects no
+leader at first, and asks the registered replicas for their log ends.
 
-The question is a ListOffsets of a debugging replica, which followers answer as well. Apache Kafka's brokers are asked
-whenever everybody was away, since one that has lost its disk does not say so. They answer with the partition's leader epoch,
-and not with that of the last record; beside them the offsets alone are compared, and only those of the ISR.
+1. The log whose last record has the latest leader epoch wins, and among those the longest. It has every committed
+   record that any of the logs has.
+2. Replicas outside the ISR take part, because they may have left it moments before the last member stopped.
+3. The controller decides when all replicas have responded, or after `REPLICA_WAIT_S` with the responses that it has. It
+   waits for `LONGER_LOG_WAIT_S` if a broker has reported a more complete log and has gone down again.
+
+The request is a ListOffsets with the debugging replica ID, to which followers respond too. Kafka's brokers are compared
+whenever all replicas were down, because they do not report a lost disk. They return the partition's leader epoch
+instead of the last record's. So if one of them takes part, only end offsets are compared, and only within the ISR.
 """
 
 from __future__ import annotations
@@ -30,111 +33,116 @@ from pykbroker.server.peers.peer import Peer
 
 logger = get_logger(__name__)
 
-LONGEST_WAIT_S, FOR_MORE_S = 30.0, 300.0  # for anybody, and for who has told of more and is away again
-ASKED_EACH_S = 0.5
-ANSWER_S = 5.0
+LONGEST_WAIT_S, FOR_MORE_S = 30.0, 300.0
+POLL_INTERVAL_S = 0.5
+REQUEST_TIMEOUT_S = 5.0
 
-NOTHING: LogEnd = (UNKNOWN, 0)
+NO_LOG_END: LogEnd = (UNKNOWN, 0)
 Ends = Mapping[TopicPartition, LogEnd]
 
 
 class LogComparison:
-    """Runs while this broker is the controller. own: the ends of its own logs."""
+    """Runs log comparisons on the controller. `local_ends` returns the ends of this broker's own logs."""
 
     def __init__(
         self,
         broker_id: int,
         metadata: MetadataCache,
-        leaders: Leaders,
+        state_machine: Leaders,
         connect: Callable[[BrokerImage], Peer | None],
-        own: Callable[[Iterable[TopicPartition]], Ends],
+        local_ends: Callable[[Iterable[TopicPartition]], Ends],
     ) -> None:
         self._broker_id = broker_id
         self._metadata = metadata
-        self._leaders = leaders
+        self._state_machine = state_machine
         self._connect = connect
-        self._own = own
+        self._local_ends = local_ends
 
     async def run(self) -> None:
-        """Returns when no partition waits for it any more."""
+        """Compare logs and elect leaders until no partition is waiting."""
         began: dict[TopicPartition, float] = {}
-        most: Ends = {}  # that anybody has told of
-        while waiting := self._leaders.to_compare():
+        best: Ends = {}  # The most complete log end that was ever reported.
+        while waiting := self._state_machine.to_compare():
             now = trio.current_time()
-            self._tell([each for place, each in waiting.items() if place not in began])
-            began = {place: began.get(place, now) for place in waiting}
-            ends = await self._ask(waiting)
-            told = {place: max(each.get(place, NOTHING) for each in (*ends.values(), {})) for place in began}
-            most = {place: max(end, most.get(place, NOTHING)) for place, end in told.items()}
-            wait_s = {place: FOR_MORE_S if told[place] < most[place] else LONGEST_WAIT_S for place in began}
-            patient = {place for place, since in began.items() if now - since < wait_s[place]}
-            chosen = decided(waiting, ends, patient)
+            self._log_missing_brokers([each for key, each in waiting.items() if key not in began])
+            began = {key: began.get(key, now) for key in waiting}
+            ends = await self._fetch_log_ends(waiting)
+            reported = {key: max(each.get(key, NO_LOG_END) for each in (*ends.values(), {})) for key in began}
+            best = {key: max(end, best.get(key, NO_LOG_END)) for key, end in reported.items()}
+            wait_s = {key: FOR_MORE_S if reported[key] < best[key] else LONGEST_WAIT_S for key in began}
+            may_wait = {key for key, since in began.items() if now - since < wait_s[key]}
+            chosen = decided(waiting, ends, may_wait)
             if chosen:
-                logger.info("compared the logs of %d partitions whose brokers were all away", len(chosen))
+                logger.info(
+                    "Compared the logs of %d partitions that have no intact in-sync replica", len(chosen)
+                )
                 try:
-                    await self._leaders.settle(chosen)
+                    await self._state_machine.settle(chosen)
                 except ApiError as error:
-                    logger.warning("partitions cannot be given leaders now: %s", error)
-            await trio.sleep(ASKED_EACH_S)
+                    logger.warning("Cannot elect leaders after the log comparison; retrying: %s", error)
+            await trio.sleep(POLL_INTERVAL_S)
 
-    def _tell(self, new: Collection[PartitionImage]) -> None:
-        holders = {each for partition in new for each in partition.replicas}
-        if missing := holders - self._metadata.image.brokers.keys():
+    def _log_missing_brokers(self, new: Collection[PartitionImage]) -> None:
+        replicas = {each for partition in new for each in partition.replicas}
+        if missing := replicas - self._metadata.image.brokers.keys():
             logger.warning(
-                "%d partitions wait for a leader, for %d s, or %d s if a longer log is told of: machines have stopped, and"
-                " brokers that are not back may have records that others have lost: %s",
+                "Delaying the leader election of %d partitions for up to %d s (%d s if a longer log was reported): brokers"
+                " %s are down and may have records that the others lost in an unclean shutdown",
                 len(new),
                 LONGEST_WAIT_S,
                 FOR_MORE_S,
                 sorted(missing),
             )
 
-    async def _ask(self, waiting: Mapping[TopicPartition, PartitionImage]) -> dict[int, Ends]:
-        """What the brokers that are there say, each of its own logs."""
+    async def _fetch_log_ends(self, waiting: Mapping[TopicPartition, PartitionImage]) -> dict[int, Ends]:
+        """Return the log ends that each registered broker reports."""
         ends: dict[int, Ends] = {}
 
-        async def ask(broker: BrokerImage, places: list[TopicPartition]) -> None:
+        async def fetch(broker: BrokerImage, keys: list[TopicPartition]) -> None:
             peer = self._connect(broker)
             if peer is None:
                 return
             try:
-                ends[broker.id] = await log_ends(peer, places, ANSWER_S, broker.transaction_version > 0)
+                ends[broker.id] = await log_ends(
+                    peer, keys, REQUEST_TIMEOUT_S, broker.transaction_version > 0
+                )
             except OSError as error:
-                logger.debug("broker %d cannot be asked for its logs now: %s", broker.id, error)
+                logger.debug("Cannot get the log ends of broker %d: %s", broker.id, error)
             finally:
                 await peer.aclose()
 
         async with trio.open_nursery() as nursery:
             for broker in self._metadata.image.brokers.values():
-                places = [place for place, each in waiting.items() if broker.id in each.replicas]
-                if places and broker.id == self._broker_id:
-                    ends[broker.id] = self._own(places)
-                elif places:
-                    nursery.start_soon(ask, broker, places)
+                keys = [key for key, each in waiting.items() if broker.id in each.replicas]
+                if keys and broker.id == self._broker_id:
+                    ends[broker.id] = self._local_ends(keys)
+                elif keys:
+                    nursery.start_soon(fetch, broker, keys)
         return ends
 
 
 def decided(
     waiting: Mapping[TopicPartition, PartitionImage],
     ends: Mapping[int, Ends],
-    patient: Iterable[TopicPartition],
+    may_wait: Iterable[TopicPartition],
 ) -> dict[TopicPartition, tuple[int, int]]:
-    """The brokers that are to lead, with the latest leader epoch that a log knows. patient: partitions that can still wait
-    for all replicas.
+    """Return the leader to elect for each partition that can be decided, with the latest leader epoch in its logs.
+
+    The partitions in `may_wait` are decided only if all of their replicas have responded.
     """
     chosen = {}
-    for place, partition in waiting.items():
+    for key, partition in waiting.items():
         candidates = partition.replicas
-        known = {each: ends[each][place] for each in candidates if place in ends.get(each, ())}
+        known = {each: ends[each][key] for each in candidates if key in ends.get(each, ())}
         last_epoch = max((epoch for epoch, _ in known.values()), default=UNKNOWN)
         if any(epoch == UNKNOWN and end for epoch, end in known.values()):
-            candidates = partition.isr  # a long log outside may be one of former days
+            candidates = partition.isr  # Without epochs, a long log outside the ISR may be an obsolete one.
             known = {each: (UNKNOWN, end) for each, (_, end) in known.items() if each in candidates}
-        if place in patient and len(known) < len(candidates):
+        if key in may_wait and len(known) < len(candidates):
             continue
-        # Who answers, and not for this log, is of an earlier commit.
-        there = [each for each in partition.replicas if each in (known or ends) and each in candidates]
-        if there:
-            most = max(known.get(each, NOTHING) for each in there)
-            chosen[place] = next(each for each in there if known.get(each, NOTHING) == most), last_epoch
+        # A broker that responds but omits this log runs an older version of pykbroker.
+        present = [each for each in partition.replicas if each in (known or ends) and each in candidates]
+        if present:
+            best = max(known.get(each, NO_LOG_END) for each in present)
+            chosen[key] = next(each for each in present if known.get(each, NO_LOG_END) == best), last_epoch
     return chosen

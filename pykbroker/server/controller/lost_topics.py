@@ -1,8 +1,8 @@
-"""Topics whose znodes somebody has deleted by hand: the controller writes them anew.
+"""Recreating the znodes of topics that were deleted by hand.
 
-Only /admin/delete_topics deletes a topic. Without its znodes the next controller would not know it. Brokers whose logs speak
-to older znodes may also delete some, to put others in their place (server/znode_recovery): so nothing is written for a
-moment, nor while they speak.
+Only /admin/delete_topics deletes a topic, but the next controller would not know a topic without its znodes. Metadata
+recovery (server/znode_recovery) also deletes topic znodes in order to replace them. So the controller waits a moment
+before it writes, and writes nothing during a recovery.
 """
 
 from __future__ import annotations
@@ -26,39 +26,39 @@ MOMENT_S = 3.0
 
 
 class LostTopics:
-    """`run` while this broker is the controller."""
+    """Recreates missing topic znodes while this broker is the controller."""
 
     def __init__(self, writer: ClusterWriter) -> None:
         self._writer = writer
         self._lost: set[str] = set()
-        self._news = trio.Event()
+        self._has_lost = trio.Event()
 
     def heard(self, name: str) -> None:
-        """The topic's znode is gone. Those that were deleted in earnest are in no image any more."""
+        """Record that a topic's znode is gone. A properly deleted topic is no longer in the image, and is ignored."""
         if name in self._writer.image.topics:
             self._lost.add(name)
-            self._news.set()
+            self._has_lost.set()
 
     async def run(self) -> None:
-        """Until cancelled. Raises: ZkError, ApiError."""
+        """Recreate the reported topics until cancelled. This may raise ZkError or ApiError."""
         while True:
-            await self._news.wait()
+            await self._has_lost.wait()
             await trio.sleep(MOMENT_S)
             async with self._writer.change() as image:
                 progress, _ = await restore_progress.find(self._writer.store)
                 if not progress.finders:
-                    self._news = trio.Event()
-                    # As they are now: one may have been deleted in earnest since.
+                    self._has_lost = trio.Event()
+                    # Use the current image, because a topic may have been properly deleted since.
                     lost, self._lost = sorted(self._lost & image.topics.keys()), set()
-                    await self._bring_back([image.topics[name] for name in lost])
+                    await self._recreate([image.topics[name] for name in lost])
 
-    async def _bring_back(self, topics: Sequence[TopicImage]) -> None:
+    async def _recreate(self, topics: Sequence[TopicImage]) -> None:
         store, image = self._writer.store, self._writer.image
-        there = {
+        existing = {
             *await children(store, znodes.BROKER_TOPICS),
             *await children(store, znodes.DELETE_TOPICS),
         }
-        # In a new leader epoch: the versions of new znodes begin at 0, and brokers know later ones.
+        # The leader epoch has to increase, because new znodes start at version 0 and the brokers know later versions.
         lost = [
             topic._replace(
                 partitions=tuple(
@@ -67,7 +67,7 @@ class LostTopics:
                 )
             )
             for topic in topics
-            if topic.name not in there
+            if topic.name not in existing
         ]
         if not lost:
             return
@@ -75,19 +75,19 @@ class LostTopics:
         states = await state_creations(
             store, {each.name: each.partitions for each in lost}, image.controller_epoch
         )
-        settings = await each_of([znodes.topic_config_path(each.name) for each in lost], store.exists)
+        config_stats = await each_of([znodes.topic_config_path(each.name) for each in lost], store.exists)
         groups: list[list[Step]] = []
-        for topic, steps, is_set in zip(lost, states, settings, strict=True):
+        for topic, steps, config_stat in zip(lost, states, config_stats, strict=True):
             path = znodes.topic_path(topic.name)
             groups.append([Create(path, znodes.format_topic(topic.topic_id, topic.partitions)), *steps])
-            if topic.config and is_set is None:
+            if topic.config and config_stat is None:
                 groups[-1].append(
                     Create(znodes.topic_config_path(topic.name), znodes.format_config(topic.config))
                 )
         await self._writer.commit(groups, image.with_topics(lost))
         for topic in lost:
             logger.warning(
-                "somebody has deleted %s: it is written anew, since that deletes no topic; `pykbroker topic delete %s` does",
+                "Recreated the deleted znode %s: deleting it does not delete the topic; use `pykbroker topic delete %s`",
                 znodes.topic_path(topic.name),
                 topic.name,
             )

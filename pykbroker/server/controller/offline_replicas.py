@@ -1,9 +1,9 @@
-"""The controller's part when a broker's disk fails or is full: others lead, and nobody waits for it.
+"""The controller's handling of replicas whose disk has failed or is full.
 
-A broker that has such a disk says so with a znode below /log_dir_event_notification. It is then sent all its orders once
-more, and answers KAFKA_STORAGE_ERROR for each replica that it cannot write. That answer counts whenever it comes: also a new
-broker, or a new topic, may have it. What is to be done then is what is done for a broker that is about to stop: where
-somebody else is in sync, the replica leaves the ISR. It comes back as every other does, by fetching.
+The broker announces the failure with a znode below /log_dir_event_notification. The controller sends it LeaderAndIsr
+for all of its replicas, and it responds with KAFKA_STORAGE_ERROR for each one that it cannot write. That error counts
+in any LeaderAndIsr response, because a new broker or a new topic can have it too. As in a controlled shutdown, the
+replica leaves the ISR if another one is in sync. It rejoins by fetching, like any follower.
 
 Kafka counterparts: LogDirEventNotificationHandler, KafkaController.processLeaderAndIsrResponseReceived.
 """
@@ -28,53 +28,54 @@ RETRY_S = 0.5
 
 
 class OfflineReplicas:
-    """Runs while this broker is the controller. own: offline replicas of its own. ask: has another broker told its orders
-    once more.
+    """Removes offline replicas from their ISRs while this broker is the controller.
+
+    Args:
+        local_offline: Returns this broker's own offline replicas.
+        resend: Sends LeaderAndIsr for all replicas to another broker.
     """
 
     def __init__(
         self,
         store: Store,
         broker_id: int,
-        leaders: Leaders,
-        own: Callable[[], Collection[TopicPartition]],
-        ask: Callable[[int], object],
+        state_machine: Leaders,
+        local_offline: Callable[[], Collection[TopicPartition]],
+        resend: Callable[[int], object],
     ) -> None:
         self._store = store
         self._broker_id = broker_id
-        self._leaders = leaders
-        self._own = own
-        self._ask = ask
-        self._offline: dict[int, set[TopicPartition]] = {}  # by broker, what is to be done yet
-        self._news = trio.Event()
+        self._state_machine = state_machine
+        self._local_offline = local_offline
+        self._resend = resend
+        self._offline: dict[int, set[TopicPartition]] = {}  # The reports that are not handled yet, by broker.
+        self._has_reports = trio.Event()
 
-    def heard(self, broker_id: int, places: Collection[TopicPartition]) -> None:
-        """That broker cannot write these."""
-        if places:
-            self._offline.setdefault(broker_id, set()).update(places)
-            self._news.set()
+    def heard(self, broker_id: int, keys: Collection[TopicPartition]) -> None:
+        """Record that a broker cannot write these partitions."""
+        if keys:
+            self._offline.setdefault(broker_id, set()).update(keys)
+            self._has_reports.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
         async with trio.open_nursery() as nursery:
-            self.heard(self._broker_id, self._own())
-            nursery.start_soon(take_each, self._store, znodes.LOG_DIR_EVENTS, self._take)
+            self.heard(self._broker_id, self._local_offline())
+            nursery.start_soon(take_each, self._store, znodes.LOG_DIR_EVENTS, self._handle_notification)
             while True:
-                await self._news.wait()
-                self._news = trio.Event()
+                await self._has_reports.wait()
+                self._has_reports = trio.Event()
                 while self._offline:
-                    broker_id, places = self._offline.popitem()
+                    broker_id, keys = self._offline.popitem()
                     try:
-                        await self._leaders.replicas_offline(broker_id, places)
+                        await self._state_machine.replicas_offline(broker_id, keys)
                     except ApiError as error:
-                        logger.warning("replicas that are offline cannot be replaced now: %s", error)
-                        self._offline.setdefault(broker_id, set()).update(places)
+                        logger.warning("Cannot remove offline replicas from their ISRs; retrying: %s", error)
+                        self._offline.setdefault(broker_id, set()).update(keys)
                         await trio.sleep(RETRY_S)
 
-    async def _take(self, path: str, data: bytes | None) -> None:
-        """Raises: MalformedZnode."""
+    async def _handle_notification(self, path: str, data: bytes | None) -> None:
         broker_id = znodes.parse_log_dir_event(path, data)
         if broker_id == self._broker_id:
-            self.heard(broker_id, self._own())
+            self.heard(broker_id, self._local_offline())
         else:
-            self._ask(broker_id)
+            self._resend(broker_id)

@@ -1,18 +1,23 @@
-"""What the controller tells the other brokers: who leads what, and what the cluster looks like.
+"""The controller's requests to the other brokers: LeaderAndIsr, UpdateMetadata and StopReplica.
 
-Theory of operation. For each broker there is the image that it was told last, and a task that tells it the difference to the
-image of now. So nothing is queued: a broker that is slow gets ten changes as one, one that is gone gets none, and one that
-registers anew, or is met for the first time by a new controller, is told everything. A difference that got no answer may
-have been heard or not, so it is told again before the next one is made: else a topic that was made and deleted meanwhile
-would be in neither image, and stay with that broker. Requests may come twice; leader epochs see to it that nothing old wins.
+Each broker has a channel, which remembers the image that the broker last received and sends it the difference to the
+current one. Nothing is queued: a slow broker gets ten changes as one, and a dead broker gets none. A broker that
+registers again, or that a new controller contacts for the first time, gets the full state.
 
-In Kafka's order: LeaderAndIsr, UpdateMetadata, StopReplica, one at a time on one connection; but who is alive is told before
-all, and a replica that is to give way to a new topic of the same name is stopped first. An ISR that changed within a leader
-epoch is told by UpdateMetadata alone. (Kafka: ControllerChannelManager, ControllerBrokerRequestBatch)
+Invariants:
 
-A broker that is about to stop is told to follow nobody before it leaves the ISRs, and nothing of them from then on. Leaders
-wait for whoever keeps up: one more fetch in the new leader epoch, and writes with acks=all would wait for it for
-replica.lag.time.max.ms. (Kafka: KafkaController.doControlledShutdown)
+1. A difference without a response may or may not have arrived, so it is sent again before the next one is computed.
+   Otherwise a topic that was created and deleted in the meantime would be in neither image, and the broker would keep
+   it. Leader epochs make the duplicates harmless.
+2. Requests go one at a time over one connection, in Kafka's order: LeaderAndIsr, UpdateMetadata, StopReplica. But a
+   change of the live brokers precedes LeaderAndIsr, and a replica that makes way for a new topic of the same name is
+   stopped first.
+3. An ISR change within a leader epoch is sent only in UpdateMetadata.
+4. A broker in controlled shutdown gets StopReplica before it leaves the ISRs, and no later command to follow.
+   Leaders wait for every follower that keeps up, so one more fetch in the new leader epoch would block writes with
+   `acks=all` for `replica.lag.time.max.ms`.
+
+Kafka counterparts: ControllerChannelManager, ControllerBrokerRequestBatch, KafkaController.doControlledShutdown.
 """
 
 from __future__ import annotations
@@ -40,122 +45,125 @@ from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 RETRY_S = 0.1
-# Replicas in one LeaderAndIsr. A broker makes their logs without a look at others: of thousands together it would lose its
+# A broker creates the logs of one LeaderAndIsr request without yielding. With thousands of them, it would lose its
 # session on a busy machine.
 ORDERED_AT_ONCE = 100
 
 
 class OrderSender:
-    """Runs while this broker is the controller. connect: to a broker. deleted: hears which broker has deleted its logs of
-    which topics. offline: hears which replicas a broker cannot write (offline_replicas.py).
+    """Keeps a channel to each other broker while this one is the controller.
+
+    Args:
+        on_deleted: Is called with a broker and the IDs of the topics whose logs it has deleted.
+        on_offline: Is called with a broker and the replicas that it cannot write (offline_replicas.py).
     """
 
     def __init__(
         self,
         broker_id: int,
         connect: Callable[[BrokerImage], Peer | None],
-        deleted: Callable[[int, Iterable[bytes]], object] = lambda broker_id, topics: None,
-        offline: Callable[[int, list[tuple[str, int]]], object] = lambda broker_id, places: None,
+        on_deleted: Callable[[int, Iterable[bytes]], object] = lambda broker_id, topics: None,
+        on_offline: Callable[[int, list[tuple[str, int]]], object] = lambda broker_id, keys: None,
     ) -> None:
         self._broker_id = broker_id
-        self._offline = offline
+        self._on_offline = on_offline
         self._connect = connect
-        self._deleted = deleted
+        self._on_deleted = on_deleted
         self.image = ClusterImage()
-        self._listeners: dict[int, ToldBroker] = {}
-        self._news = trio.Event()
+        self._channels: dict[int, ToldBroker] = {}
+        self._wakeup = trio.Event()
 
     def changed(self, image: ClusterImage) -> None:
-        """Tell this."""
+        """Send this image to all brokers."""
         self.image = image
-        for listener in self._listeners.values():
-            listener.tell(image)
-        self._news.set()
+        for channel in self._channels.values():
+            channel.tell(image)
+        self._wakeup.set()
 
     async def run(self) -> None:
-        """Until cancelled; then everybody is forgotten."""
-        self._listeners.clear()
+        """Start and stop channels as brokers come and go, until cancelled. The next run starts without any."""
+        self._channels.clear()
         async with trio.open_nursery() as nursery:
             while True:
-                self._news = trio.Event()
+                self._wakeup = trio.Event()
                 for broker in self.image.brokers.values():
-                    known = self._listeners.get(broker.id)
+                    known = self._channels.get(broker.id)
                     if broker.id == self._broker_id or (known is not None and known.broker == broker):
                         continue
                     if known is not None:
                         known.scope.cancel()
                     peer = self._connect(broker)
                     if peer is not None:
-                        listener = self._listeners[broker.id] = ToldBroker(
-                            broker, peer, self._deleted, self._offline
+                        channel = self._channels[broker.id] = ToldBroker(
+                            broker, peer, self._on_deleted, self._on_offline
                         )
-                        nursery.start_soon(listener.run)
-                for gone in [each for each in self._listeners if each not in self.image.brokers]:
-                    self._listeners.pop(gone).scope.cancel()
-                for listener in self._listeners.values():
-                    listener.tell(self.image)
-                await self._news.wait()
+                        nursery.start_soon(channel.run)
+                for departed in [each for each in self._channels if each not in self.image.brokers]:
+                    self._channels.pop(departed).scope.cancel()
+                for channel in self._channels.values():
+                    channel.tell(self.image)
+                await self._wakeup.wait()
 
     def tell_again(self, broker_id: int) -> None:
-        """All orders for this broker, which says then what it can carry out."""
-        listener = self._listeners.get(broker_id)
-        if listener is not None:
-            listener.tell_again()
+        """Send a broker LeaderAndIsr for all of its replicas, so that it reports the offline ones."""
+        channel = self._channels.get(broker_id)
+        if channel is not None:
+            channel.tell_again()
 
     async def stop_following(self, broker_id: int) -> None:
-        """Returns when a broker that is about to stop fetches no longer, or cannot be asked."""
-        listener = self._listeners.get(broker_id)
-        if listener is not None:
-            await listener.stop_following()
+        """Tell a broker in controlled shutdown to stop fetching, and wait until it has done so or is unreachable."""
+        channel = self._channels.get(broker_id)
+        if channel is not None:
+            await channel.stop_following()
 
     async def wait_told(self, brokers: Iterable[int]) -> None:
-        """Return when these have heard of the image of now, or are gone."""
+        """Wait until these brokers have received the current image or are gone."""
         for broker_id in brokers:
-            listener = self._listeners.get(broker_id)
-            if listener is not None:
-                await listener.wait_told()
+            channel = self._channels.get(broker_id)
+            if channel is not None:
+                await channel.wait_told()
 
 
 class ToldBroker:
-    """One broker that is told."""
+    """Sends the controller's requests to one broker. The private methods raise OSError if a request fails."""
 
     def __init__(
         self,
         broker: BrokerImage,
         peer: Peer,
-        deleted: Callable[[int, Iterable[bytes]], object],
-        offline: Callable[[int, list[tuple[str, int]]], object],
+        on_deleted: Callable[[int, Iterable[bytes]], object],
+        on_offline: Callable[[int, list[tuple[str, int]]], object],
     ) -> None:
         self.broker = broker
-        self._offline = offline
-        self._asks = False  # for an answer to all orders
-        self._deleted = deleted
+        self._on_offline = on_offline
+        self._needs_resend = False
+        self._on_deleted = on_deleted
         self.scope = trio.CancelScope()
         self._peer = peer
-        self._told = ClusterImage()
-        self._number, self._told_number = 0, 0  # of images
+        self._sent_image = ClusterImage()
+        self._image_number, self._sent_number = 0, 0  # Images are numbered as they arrive.
         self._image = ClusterImage()
-        self._news, self._progress = trio.Event(), trio.Event()
-        self._stops = False  # the broker is about to
-        self._kept: set[tuple[str, int]] = set()  # logs that it could not delete
+        self._wakeup, self._progress = trio.Event(), trio.Event()
+        self._is_shutting_down = False
+        self._undeleted: set[tuple[str, int]] = set()  # The logs that the broker could not delete.
 
     def tell(self, image: ClusterImage) -> None:
         if image is not self._image:
             self._image = image
-            self._number += 1
-            self._news.set()
+            self._image_number += 1
+            self._wakeup.set()
 
     def tell_again(self) -> None:
-        self._asks = True
-        self._news.set()
+        self._needs_resend = True
+        self._wakeup.set()
 
     async def wait_told(self) -> None:
-        number = self._number
-        while self._told_number < number and not self.scope.cancel_called:
+        number = self._image_number
+        while self._sent_number < number and not self.scope.cancel_called:
             await self._progress.wait()
 
     async def stop_following(self) -> None:
-        self._stops = True
+        self._is_shutting_down = True
         followed = [
             StopReplica(topic.name, each.index, each.leader_epoch, deletes=False)
             for topic in self._image.topics.values()
@@ -164,97 +172,101 @@ class ToldBroker:
         ]
         if followed:
             try:
-                await self._ask(STOP_REPLICA, stop_replica(self._head(self._image), followed))
+                await self._send(STOP_REPLICA, stop_replica(self._header(self._image), followed))
             except OSError as error:
                 logger.debug(
-                    "broker %d stops, and cannot be told to follow nobody: %s", self.broker.id, error
+                    "Cannot tell broker %d to stop fetching before its shutdown: %s", self.broker.id, error
                 )
 
     async def run(self) -> None:
         try:
             with self.scope:
-                await self._tell_on()
+                await self._send_loop()
         finally:
-            self.scope.cancel()  # nobody is to wait for more
+            self.scope.cancel()  # This ends `wait_sent`.
             self._progress.set()
             await self._peer.aclose()
 
-    async def _tell_on(self) -> None:
+    async def _send_loop(self) -> None:
         while True:
-            image, number = self._image, self._number
-            if self._told_number < number:
-                await self._announce_until_heard(image)
-                gone = [
+            image, number = self._image, self._image_number
+            if self._sent_number < number:
+                await self._send_with_retries(image)
+                deleted_topics = [
                     topic_id
                     for topic_id, each in image.deleted.items()
-                    if topic_id not in self._told.deleted
+                    if topic_id not in self._sent_image.deleted
                     and self.broker.id in each.holders
-                    and not any((each.name, index) in self._kept for index in each.holders[self.broker.id])
+                    and not any(
+                        (each.name, index) in self._undeleted for index in each.holders[self.broker.id]
+                    )
                 ]
-                if gone:
-                    self._deleted(self.broker.id, gone)
-                self._told, self._told_number = image, number
+                if deleted_topics:
+                    self._on_deleted(self.broker.id, deleted_topics)
+                self._sent_image, self._sent_number = image, number
                 progress, self._progress = self._progress, trio.Event()
                 progress.set()
                 continue
-            if self._asks:
-                self._asks = False
+            if self._needs_resend:
+                self._needs_resend = False
                 try:
-                    hold = orders_for(self.broker.id, ClusterImage(), image).hold
-                    if hold:
-                        await self._order(self._head(image), image, image, hold)
+                    hosted = orders_for(self.broker.id, ClusterImage(), image).hold
+                    if hosted:
+                        await self._send_leader_and_isr(self._header(image), image, image, hosted)
                 except OSError as error:
-                    logger.debug("broker %d cannot be asked now: %s", self.broker.id, error)
-                    self._asks = True
+                    logger.debug(
+                        "Cannot resend LeaderAndIsr to broker %d; retrying: %s", self.broker.id, error
+                    )
+                    self._needs_resend = True
                     await trio.sleep(RETRY_S)
                 continue
-            self._news = trio.Event()
-            await self._news.wait()
+            self._wakeup = trio.Event()
+            await self._wakeup.wait()
 
-    async def _announce_until_heard(self, image: ClusterImage) -> None:
+    async def _send_with_retries(self, image: ClusterImage) -> None:
         while True:
             try:
-                return await self._announce(self._told, image)
+                return await self._send_changes(self._sent_image, image)
             except OSError as error:
-                logger.debug("broker %d cannot be told now: %s", self.broker.id, error)
+                logger.debug("Cannot send updates to broker %d; retrying: %s", self.broker.id, error)
                 await trio.sleep(RETRY_S)
 
-    async def _announce(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Raises: OSError."""
-        orders = orders_for(self.broker.id, old, new)
-        if not orders.stop and old._replace(deleted=new.deleted)[:] == new[:]:
-            return  # what a deletion has left is nobody else's business
-        anew = {order.topic for order in orders.hold}
-        before = [order for order in orders.stop if order.topic in anew and order.deletes]
-        after = [order for order in orders.stop if order not in before]
-        head = self._head(new)
-        if before:
-            await self._stop(head, before)
-        hold = [order for order in orders.hold if is_news(old, order)]
-        if self._stops:
-            hold = [order for order in hold if self._led(old, order)]  # it has to hear that others lead now
-        # Kafka's brokers follow nobody of whom they have not heard.
-        if hold and old.brokers is not new.brokers:
-            await self._ask(UPDATE_METADATA, update_metadata(head, new, new))
-        if hold:
-            await self._order(head, old, new, hold)
-        await self._ask(UPDATE_METADATA, update_metadata(head, old, new))
-        if after:
-            await self._stop(head, after)
+    async def _send_changes(self, old: ClusterImage, new: ClusterImage) -> None:
+        commands = orders_for(self.broker.id, old, new)
+        if not commands.stop and old._replace(deleted=new.deleted)[:] == new[:]:
+            return  # Only the record of pending deletions has changed, which this broker does not need.
+        hosted_topics = {command.topic for command in commands.hold}
+        stop_first = [
+            command for command in commands.stop if command.topic in hosted_topics and command.deletes
+        ]
+        stop_last = [command for command in commands.stop if command not in stop_first]
+        header = self._header(new)
+        if stop_first:
+            await self._send_stop_replica(header, stop_first)
+        hosted = [command for command in commands.hold if is_news(old, command)]
+        if self._is_shutting_down:
+            # It must still learn that it has lost its leaderships.
+            hosted = [command for command in hosted if self._was_leader(old, command)]
+        # Kafka's brokers do not follow a leader that is missing from their metadata.
+        if hosted and old.brokers is not new.brokers:
+            await self._send(UPDATE_METADATA, update_metadata(header, new, new))
+        if hosted:
+            await self._send_leader_and_isr(header, old, new, hosted)
+        await self._send(UPDATE_METADATA, update_metadata(header, old, new))
+        if stop_last:
+            await self._send_stop_replica(header, stop_last)
 
-    async def _order(
-        self, head: Head, old: ClusterImage, new: ClusterImage, hold: Sequence[HoldReplica]
+    async def _send_leader_and_isr(
+        self, header: Head, old: ClusterImage, new: ClusterImage, hosted: Sequence[HoldReplica]
     ) -> None:
-        """Raises: OSError."""
-        hold = [order for order in hold if may_be_given(order, self.broker)]
-        for at in range(0, len(hold), ORDERED_AT_ONCE):
-            await self._order_some(head, old, new, hold[at : at + ORDERED_AT_ONCE])
+        hosted = [command for command in hosted if may_be_given(command, self.broker)]
+        for at in range(0, len(hosted), ORDERED_AT_ONCE):
+            await self._send_leader_and_isr_batch(header, old, new, hosted[at : at + ORDERED_AT_ONCE])
 
-    async def _order_some(
-        self, head: Head, old: ClusterImage, new: ClusterImage, hold: Sequence[HoldReplica]
+    async def _send_leader_and_isr_batch(
+        self, header: Head, old: ClusterImage, new: ClusterImage, hosted: Sequence[HoldReplica]
     ) -> None:
-        """Raises: OSError."""
-        response = await self._ask(LEADER_AND_ISR, leader_and_isr(self.broker.id, head, new, old, hold))
+        response = await self._send(LEADER_AND_ISR, leader_and_isr(self.broker.id, header, new, old, hosted))
         offline = [
             (name, row.partition_index)
             for topic in response.topics
@@ -263,42 +275,45 @@ class ToldBroker:
             if row.error_code == ErrorCode.KAFKA_STORAGE_ERROR
         ]
         if offline:
-            self._offline(self.broker.id, offline)
+            self._on_offline(self.broker.id, offline)
 
-    def _led(self, old: ClusterImage, order: HoldReplica) -> bool:
-        before = old.partition(order.topic, order.partition.index)
+    def _was_leader(self, old: ClusterImage, command: HoldReplica) -> bool:
+        before = old.partition(command.topic, command.partition.index)
         return before is not None and before.leader == self.broker.id
 
-    def _head(self, image: ClusterImage) -> Head:
+    def _header(self, image: ClusterImage) -> Head:
         return {
             "controller_id": image.controller_id,
             "controller_epoch": image.controller_epoch,
             "broker_epoch": self.broker.epoch,
         }
 
-    async def _stop(self, head: Head, orders: Iterable[StopReplica]) -> None:
-        """Raises: OSError."""
-        answer = await self._ask(STOP_REPLICA, stop_replica(head, orders))
-        for row in answer.partition_errors:
-            place = row.topic_name, row.partition_index
-            # One that is fenced says that the log there is another topic's.
+    async def _send_stop_replica(self, header: Head, commands: Iterable[StopReplica]) -> None:
+        response = await self._send(STOP_REPLICA, stop_replica(header, commands))
+        for row in response.partition_errors:
+            key = row.topic_name, row.partition_index
+            # FENCED_LEADER_EPOCH means that the log there belongs to another topic.
             if row.error_code in (ErrorCode.NONE, ErrorCode.FENCED_LEADER_EPOCH):
-                self._kept.discard(place)
+                self._undeleted.discard(key)
             else:
-                self._kept.add(place)
+                self._undeleted.add(key)
 
-    async def _ask(self, api: PeerRequest[Request, Answer], request: Request) -> Answer:
-        """Raises: OSError, also when all of it is refused: a broker may not know yet that it is registered."""
+    async def _send(self, api: PeerRequest[Request, Answer], request: Request) -> Answer:
+        """Send a request. A top-level error raises OSError too, because the broker may not know its own registration yet."""
         response = await self._peer.ask(api, request)
         if response.error_code:
-            raise OSError(f"it answered {ErrorCode(response.error_code)!r}")
+            raise OSError(f"the broker responded with {ErrorCode(response.error_code)!r}")
         return response
 
 
-def is_news(old: ClusterImage, order: HoldReplica) -> bool:
-    """Another ISR alone is no order: the leader has asked for it itself."""
-    topic = old.topics.get(order.topic)
-    if topic is None or topic.topic_id != order.topic_id or order.partition.index >= len(topic.partitions):
+def is_news(old: ClusterImage, command: HoldReplica) -> bool:
+    """Return False if only the ISR has changed, which the leader has requested itself."""
+    topic = old.topics.get(command.topic)
+    if (
+        topic is None
+        or topic.topic_id != command.topic_id
+        or command.partition.index >= len(topic.partitions)
+    ):
         return True
-    before, now = topic.partitions[order.partition.index], order.partition
+    before, now = topic.partitions[command.partition.index], command.partition
     return (before.leader_epoch, before.replicas) != (now.leader_epoch, now.replicas)

@@ -1,8 +1,10 @@
-"""Topics as requests create, grow and delete them.
+"""Creating topics, adding partitions and deleting topics.
 
-What is decided stands in core/controller, how it becomes true in cluster_writer.py: when a call returns, the change is in
-the store, in the image, and in the logs. So what has been answered is there: a topic can be written to as soon as
-CreateTopics is answered (Kafka answers a moment before its brokers have heard of it). (Kafka: ZkAdminManager)
+core/controller makes the decisions, and `ClusterWriter` applies them. When a call returns, the change is in the
+metadata store, in the image and in the logs. So a topic accepts writes as soon as the CreateTopics response arrives,
+whereas Kafka responds a moment before its brokers know the topic.
+
+Kafka counterpart: ZkAdminManager.
 """
 
 from __future__ import annotations
@@ -46,50 +48,51 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-# New ones in one change. Followers take up all that they fetch anew after each, so that few at a time would cost them more
-# with each partition that there is already.
+# The number of new partitions in one metadata change. Followers revisit all of their partitions after each change, so
+# with small batches their work would grow with the number of existing partitions.
 PARTITIONS_AT_ONCE = 500
-# Logs that are made without a look at others: some milliseconds.
+# The number of logs to create before yielding to other tasks. They take a few milliseconds.
 LOGS_AT_ONCE = 4
 REFUSED_AT_ONCE = 100
-Wanted = TypeVar("Wanted")
-Made = list[TopicImage | ApiError]
-LACKS_BROKERS = ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.INVALID_REPLICA_ASSIGNMENT
+Request = TypeVar("Request")
+TopicResults = list[TopicImage | ApiError]
+TOO_FEW_BROKERS_ERRORS = ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
 
 Charge = Callable[[int], None]
-"""Is called before so many partitions are created or deleted. Raises: ApiError, if they must not be now."""
+"""Charges the mutation quota for a number of partitions before they are created or deleted, or raises ApiError."""
 
 
 def unbounded(_count: int) -> None:
-    """There is no quota."""
+    """Charge nothing, for callers without a quota."""
 
 
 class LogMaker(DeletedLogs, Protocol):
-    """This broker's logs, as far as creations and deletions need them. (server/partitions/replicas.py)"""
+    """The operations on this broker's logs that the controller needs. `ReplicaManager` implements them."""
 
     @property
     def ignore_case(self) -> bool:
-        """Whether the logs of `Events` and `events` would be one."""
+        """Whether the file system is case-insensitive, so that `Events` and `events` would share their logs."""
 
     def making_logs(
         self, topic: TopicImage, partitions: Iterable[PartitionImage]
     ) -> AbstractContextManager[None]:
-        """Within it there are logs for these partitions; at the end those stay that are in the image.
+        """Create the logs for these partitions or raise KAFKA_STORAGE_ERROR. On exit, only those in the image are kept."""
 
-        Raises: KAFKA_STORAGE_ERROR.
-        """
-
-    def log_ends(self, places: Iterable[tuple[str, int]]) -> Mapping[tuple[str, int], tuple[int, int]]:
-        """The leader epoch of the last record, and the end offset, of those of these logs that are here."""
+    def log_ends(self, keys: Iterable[tuple[str, int]]) -> Mapping[tuple[str, int], tuple[int, int]]:
+        """Return the last record's leader epoch and the log end offset of each of these logs that is here."""
 
     def offline(self) -> Collection[tuple[str, int]]:
-        """Replicas here that cannot be written, and are in sync beside others."""
+        """Return the local replicas that have to leave their ISRs because of a disk failure."""
 
 
 class TopicAdmin:
-    """told: returns when the other brokers know what was decided, or some of them are slow. finds_brokers: whether some are
-    ready of which this one had not heard.
+    """Handles CreateTopics, CreatePartitions and DeleteTopics on the controller.
+
+    Args:
+        config: Returns the broker's current configuration.
+        wait_propagated: Waits until the other brokers know the change, or until a timeout.
+        discover_brokers: Reads the registered brokers, and returns whether there are new ones.
     """
 
     def __init__(
@@ -100,50 +103,49 @@ class TopicAdmin:
         config: Callable[[], BrokerConfig],
         writer: ClusterWriter,
         logs: LogMaker,
-        told: Callable[[], Awaitable[None]],
-        finds_brokers: Callable[[], Awaitable[bool]],
+        wait_propagated: Callable[[], Awaitable[None]],
+        discover_brokers: Callable[[], Awaitable[bool]],
     ) -> None:
-        """config: the broker's configuration as it is now."""
         self._store = store
         self._metadata = metadata
         self._clock = clock
         self._config = config
         self._writer = writer
         self._logs = logs
-        self._told = told
-        self._finds_brokers = finds_brokers
+        self._wait_propagated = wait_propagated
+        self._discover_brokers = discover_brokers
 
     async def create(
         self, topics: Sequence[NewTopic], validate_only: bool = False, charge: Charge = unbounded
     ) -> list[TopicImage | ApiError]:
-        """Create them; for each, in order, what it is now (or would be, if validate_only) or why it is refused."""
-        return await self._on_new_brokers(
-            topics, lambda some: self._create_known(some, validate_only, charge)
+        """Create or only validate topics, and return the topic or an error for each, in order."""
+        return await self._retry_with_new_brokers(
+            topics, lambda batch: self._create_in_batches(batch, validate_only, charge)
         )
 
-    async def _on_new_brokers(
-        self, wanted: Sequence[Wanted], make: Callable[[Sequence[Wanted]], Awaitable[Made]]
-    ) -> Made:
-        """What `make` says for each. Brokers that are ready count, also when this one has not heard of them yet."""
-        results = await make(wanted)
+    async def _retry_with_new_brokers(
+        self, requests: Sequence[Request], attempt: Callable[[Sequence[Request]], Awaitable[TopicResults]]
+    ) -> TopicResults:
+        """Run `attempt`, and repeat the requests that lacked brokers if more brokers have registered by now."""
+        results = await attempt(requests)
         lacking = [
             index
             for index, result in enumerate(results)
-            if isinstance(result, ApiError) and result.code in LACKS_BROKERS
+            if isinstance(result, ApiError) and result.code in TOO_FEW_BROKERS_ERRORS
         ]
-        if lacking and await self._finds_brokers():
-            again = await make([wanted[index] for index in lacking])
-            for index, result in zip(lacking, again, strict=True):
+        if lacking and await self._discover_brokers():
+            retried = await attempt([requests[index] for index in lacking])
+            for index, result in zip(lacking, retried, strict=True):
                 results[index] = result
         return results
 
-    async def _create_known(
+    async def _create_in_batches(
         self, topics: Sequence[NewTopic], validate_only: bool, charge: Charge
     ) -> list[TopicImage | ApiError]:
-        """On the brokers that this one knows.
+        """Create topics on the brokers in the image.
 
-        Topics of one call do not depend on each other: some may be created and others refused. Very many are made in several
-        changes, with room for others in between.
+        Each topic succeeds or fails on its own. A large request is split into several changes, so that other work can
+        run in between.
         """
         config = self._config()
         defaults = Defaults(
@@ -155,18 +157,21 @@ class TopicAdmin:
             return [too_many_partitions()] * len(topics)
         results: list[TopicImage | ApiError] = []
         unified: dict[str, str] = {}
-        for some in portions(topics, defaults.asked, PARTITIONS_AT_ONCE):
-            results += await self._create_some(some, defaults, unified, None if validate_only else charge)
+        for batch in portions(topics, defaults.asked, PARTITIONS_AT_ONCE):
+            results += await self._create_batch(batch, defaults, unified, None if validate_only else charge)
         return results
 
-    async def _create_some(
+    async def _create_batch(
         self,
         topics: Sequence[NewTopic],
         defaults: Defaults,
         unified: dict[str, str],
         charge: Charge | None,
     ) -> list[TopicImage | ApiError]:
-        """unified: names of this request's topics, by what they would be called in metrics. charge: None: only validate."""
+        """Create one batch of topics, or only validate it if `charge` is None.
+
+        `unified` maps metric names to the topics of this request, to detect collisions among them.
+        """
         results: list[TopicImage | ApiError] = []
         try:
             async with self._writer.change_for_client() as image:
@@ -174,37 +179,41 @@ class TopicAdmin:
                 if charge is not None:
                     with ExitStack() as logs:
                         results = [await self._with_logs(each, charge, logs) for each in results]
-                        await self._create(image, [each for each in results if isinstance(each, TopicImage)])
+                        await self._write_topics(
+                            image, [each for each in results if isinstance(each, TopicImage)]
+                        )
             if charge is not None:
-                await self._told()
+                await self._wait_propagated()
         except ApiError as error:
-            there = self._metadata.image.topic_names  # some may have been created before it failed
+            existing = (
+                self._metadata.image.topic_names
+            )  # Some topics may have been created before the failure.
             return [
-                each if isinstance(each, ApiError) or each.topic_id in there else error for each in results
+                each if isinstance(each, ApiError) or each.topic_id in existing else error for each in results
             ] or [error] * len(topics)
         return results
 
     async def _with_logs(
         self, planned: TopicImage | ApiError, charge: Charge, logs: ExitStack
     ) -> TopicImage | ApiError:
-        """The topic, which has its logs then; or why there can be none."""
+        """Charge the quota and create a planned topic's logs. Return the topic or the error."""
         if isinstance(planned, TopicImage):
             try:
                 charge(len(planned.partitions))
-                await self._make_logs(planned, planned.partitions, logs)
+                await self._create_logs(planned, planned.partitions, logs)
             except ApiError as error:
                 return error
         return planned
 
-    async def _make_logs(
+    async def _create_logs(
         self, topic: TopicImage, partitions: Sequence[PartitionImage], logs: ExitStack | AsyncExitStack
     ) -> None:
-        """A few at a time: a topic may have thousands, and be one of many. Raises: KAFKA_STORAGE_ERROR."""
+        """Create logs in small batches, because a request may have thousands. This may raise KAFKA_STORAGE_ERROR."""
         for at in range(0, len(partitions), LOGS_AT_ONCE):
             await trio.lowlevel.checkpoint()
             logs.enter_context(self._logs.making_logs(topic, partitions[at : at + LOGS_AT_ONCE]))
 
-    async def _create(self, image: ClusterImage, planned: Sequence[TopicImage]) -> None:
+    async def _write_topics(self, image: ClusterImage, planned: Sequence[TopicImage]) -> None:
         if planned:
             image = await self._writer.deletions.make_room([each.name for each in planned])
             paths = [znodes.topic_config_path(each.name) for each in planned]
@@ -212,79 +221,83 @@ class TopicAdmin:
             partitions = {each.name: each.partitions for each in planned}
             states = await image_loading.state_creations(self._store, partitions, image.controller_epoch)
             groups: list[list[Step]] = []
-            for topic, path, is_there, steps in zip(planned, paths, left_over, states, strict=True):
+            for topic, path, exists, steps in zip(planned, paths, left_over, states, strict=True):
                 config = znodes.format_config(topic.config)
                 data = znodes.format_topic(topic.topic_id, topic.partitions)
-                first = SetData(path, config) if is_there else Create(path, config)
+                first = SetData(path, config) if exists else Create(path, config)
                 groups.append([first, Create(znodes.topic_path(topic.name), data), *steps])
             await self._writer.commit(groups, image.with_topics(planned))
         for topic in planned:
-            logger.info("created topic %s with %d partitions", topic.name, len(topic.partitions))
+            logger.info("Created topic %s with %d partitions", topic.name, len(topic.partitions))
 
     def _plan_topics(
         self, image: ClusterImage, topics: Sequence[NewTopic], defaults: Defaults, unified: dict[str, str]
     ) -> list[TopicImage | ApiError]:
         check = topic_config_check(self._config())
         results: list[TopicImage | ApiError] = []
-        capitals = {name.lower(): name for name in image.topics} if self._logs.ignore_case else None
+        by_lower_case = {name.lower(): name for name in image.topics} if self._logs.ignore_case else None
         for topic in topics:
             try:
                 if topic.name in self._writer.deletions.remains:
                     raise ApiError(
                         ErrorCode.KAFKA_STORAGE_ERROR,
-                        f"The store cannot remove the earlier topic '{topic.name}' yet. Give its disk room and try again.",
+                        f"The metadata store cannot remove the earlier topic '{topic.name}' yet. Free space on its disk and"
+                        " try again.",
                     )
-                planned = plan_topic(image, topic, defaults, random_uuid(self._clock), self._draw, check)
+                planned = plan_topic(
+                    image, topic, defaults, random_uuid(self._clock), self._random_below, check
+                )
                 other = unified.setdefault(unify_collision_chars(topic.name), topic.name)
                 if other != topic.name:
                     raise ApiError(
                         ErrorCode.INVALID_TOPIC_EXCEPTION,
                         f"Topic '{topic.name}' collides with topic '{other}' of the same request.",
                     )
-                if capitals is not None:
-                    check_capitals(capitals, topic.name)
+                if by_lower_case is not None:
+                    check_capitals(by_lower_case, topic.name)
                 results.append(planned)
             except ApiError as error:
                 results.append(error)
         return results
 
-    def _draw(self, bound: int) -> int:
+    def _random_below(self, bound: int) -> int:
         return int.from_bytes(self._clock.random_bytes(4), "big") % bound
 
     async def create_partitions(
-        self, wanted: Sequence[NewPartitions], validate_only: bool = False, charge: Charge = unbounded
+        self, requests: Sequence[NewPartitions], validate_only: bool = False, charge: Charge = unbounded
     ) -> list[TopicImage | ApiError]:
-        """Add partitions to topics; for each, in order, the topic as it is now or why it is refused."""
-        return await self._on_new_brokers(
-            wanted, lambda some: self._create_partitions(some, validate_only, charge)
+        """Add partitions to topics, and return the enlarged topic or an error for each, in order."""
+        return await self._retry_with_new_brokers(
+            requests, lambda batch: self._create_partitions(batch, validate_only, charge)
         )
 
     async def _create_partitions(
-        self, wanted: Sequence[NewPartitions], validate_only: bool, charge: Charge
-    ) -> Made:
-        """On the brokers that this one knows."""
+        self, requests: Sequence[NewPartitions], validate_only: bool, charge: Charge
+    ) -> TopicResults:
         results: list[TopicImage | ApiError] = []
-        more: dict[str, Sequence[PartitionImage]] = {}
+        added_by_topic: dict[str, Sequence[PartitionImage]] = {}
         budget = MAX_NEW_PARTITIONS_PER_REQUEST
         try:
             async with self._writer.change_for_client() as image, AsyncExitStack() as logs:
-                for each in wanted:
+                for each in requests:
                     if results and len(results) % REFUSED_AT_ONCE == 0:
                         await trio.lowlevel.checkpoint()
                     try:
                         topic, added = plan_partitions(image, each, budget, self._config().behavior)
                         if not validate_only:
                             charge(len(added))
-                            await self._make_logs(topic, added, logs)
+                            await self._create_logs(topic, added, logs)
                     except ApiError as error:
                         results.append(error)
                         continue
                     budget -= len(added)
                     results.append(topic)
-                    more[topic.name] = added
-                if more and not validate_only:
+                    added_by_topic[topic.name] = added
+                if added_by_topic and not validate_only:
                     changed = [each for each in results if isinstance(each, TopicImage)]
-                    states = await image_loading.state_creations(self._store, more, image.controller_epoch)
+                    states = await image_loading.state_creations(
+                        self._store, added_by_topic, image.controller_epoch
+                    )
                     groups = [
                         [
                             SetData(
@@ -296,21 +309,22 @@ class TopicAdmin:
                         for each, steps in zip(changed, states, strict=True)
                     ]
                     await self._writer.commit(groups, image.with_topics(changed))
-            await self._told()
+            await self._wait_propagated()
         except ApiError as error:
-            return [error] * len(wanted)
+            return [error] * len(requests)
         return results
 
     async def delete(
         self, names: Sequence[str], ids: Mapping[str, bytes] | None = None, charge: Charge = unbounded
     ) -> list[ApiError | None]:
-        """Delete them with their configurations and logs; for each, in order, None or why not.
+        """Delete topics with their configurations and logs, and return an error or None for each, in order.
 
-        ids: of names that are meant only while they have this topic id. Others may make a topic of the same name meanwhile.
+        A name in `ids` is deleted only if the topic still has that ID, because it may have been recreated in the
+        meantime.
         """
         known: dict[str, bytes] = {}
-        unpaid: dict[str, ApiError] = {}
-        refused: ApiError | None = None
+        throttled: dict[str, ApiError] = {}
+        failure: ApiError | None = None
         try:
             async with self._writer.change_for_client() as image:
                 for name in names:
@@ -320,47 +334,47 @@ class TopicAdmin:
                             charge(len(image.topics[name].partitions) if name in image.topics else 0)
                             known[name] = topic_id
                         except ApiError as error:
-                            unpaid[name] = error
+                            throttled[name] = error
                 if known:
                     await self._writer.deletions.begin(sorted(known))
-            await self._told()
-            if self._writer.image.deleted:  # mostly all have told by now that their logs are gone
+            await self._wait_propagated()
+            if self._writer.image.deleted:  # Usually all brokers have deleted their logs by now.
                 async with self._writer.change_for_client():
                     await self._writer.deletions.end()
         except ApiError as error:
-            refused = error
+            failure = error
         deleted = {name for name, topic_id in known.items() if id_of(self._metadata.image, name) != topic_id}
         for name in sorted(deleted):
-            logger.info("deleted topic %s", name)
+            logger.info("Deleted topic %s", name)
         results: list[ApiError | None] = []
         for at in range(0, len(names), REFUSED_AT_ONCE):
             if at:
                 await trio.lowlevel.checkpoint()
-            some = names[at : at + REFUSED_AT_ONCE]
+            batch = names[at : at + REFUSED_AT_ONCE]
             results += [
-                None if name in deleted else unpaid.get(name) or refused or _unknown_topic(name)
-                for name in some
+                None if name in deleted else throttled.get(name) or failure or _unknown_topic(name)
+                for name in batch
             ]
         return results
 
 
 def id_of(image: ClusterImage, name: str) -> bytes | None:
-    """None if there is no such topic; empty if its znode cannot be read."""
+    """Return a topic's ID, None if the topic does not exist, or empty bytes if its znode cannot be parsed."""
     topic = image.topics.get(name)
     return topic.topic_id if topic is not None else b"" if name in image.unreadable else None
 
 
 def portions(
-    topics: Sequence[NewTopic], size: Callable[[NewTopic], int], most: int
+    topics: Sequence[NewTopic], size: Callable[[NewTopic], int], max_partitions: int
 ) -> Iterator[Sequence[NewTopic]]:
-    """The topics in their order, in pieces of so many partitions; one that has more stands alone."""
-    begin = held = 0
+    """Split the topics, in order, into batches of at most `max_partitions`. A larger topic gets a batch of its own."""
+    begin = count = 0
     for at, topic in enumerate(topics):
         new = max(1, size(topic))
-        if held and held + new > most:
+        if count and count + new > max_partitions:
             yield topics[begin:at]
-            begin, held = at, 0
-        held += new
+            begin, count = at, 0
+        count += new
     if topics:
         yield topics[begin:]
 

@@ -1,7 +1,8 @@
-"""Topics that are wanted and not there: one that a client names, or one of the brokers' own.
+"""Automatic creation of the internal topics and of missing topics that clients request.
 
-They are wanted on any broker, and one that is not the controller asks for them as a client would. (Kafka:
-AutoTopicCreationManager)
+Any broker may need a topic. One that is not the controller sends it a CreateTopics request, as a client would.
+
+Kafka counterpart: AutoTopicCreationManager.
 """
 
 from __future__ import annotations
@@ -33,18 +34,18 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-USES = {
-    OFFSETS_TOPIC: ("no consumer group", "offsets.topic.replication.factor"),
-    TRANSACTION_STATE_TOPIC: ("no transaction", "transaction.state.log.replication.factor"),
-    SHARE_GROUP_STATE_TOPIC: ("no share group", "share.coordinator.state.topic.replication.factor"),
+INTERNAL_TOPIC_USES = {
+    OFFSETS_TOPIC: ("Consumer groups", "offsets.topic.replication.factor"),
+    TRANSACTION_STATE_TOPIC: ("Transactions", "transaction.state.log.replication.factor"),
+    SHARE_GROUP_STATE_TOPIC: ("Share groups", "share.coordinator.state.topic.replication.factor"),
 }
-"""What needs a topic of the brokers' own, and the setting that most often keeps it from being made."""
+"""The feature that needs each internal topic, and the setting that most often prevents its creation."""
 
-LONGEST_WAIT_S = 5.0  # for a topic that another broker has created
+LONGEST_WAIT_S = 5.0  # How long to wait for the metadata of a topic that another broker has created.
 
 
 class TopicAutoCreation:
-    """topics: for the controller. connect: to another broker."""
+    """Creates topics through `topics` on the controller, and through a connection from `connect` on other brokers."""
 
     def __init__(
         self,
@@ -55,49 +56,46 @@ class TopicAutoCreation:
         is_controller: Callable[[], bool],
         connect: Callable[[BrokerImage], Peer | None],
     ) -> None:
-        """config: the broker's configuration as it is now."""
         self._topics = topics
         self._metadata = metadata
         self._config = config
         self._is_controller = is_controller
         self._connect = connect
-        self._refusals = Repetitions(clock.monotonic_ms)
-        self._missed: set[str] = set()  # topics of USES that could not be created, which was told
+        self._failures = Repetitions(clock.monotonic_ms)
+        self._logged_failures: set[str] = set()  # The internal topics whose failed creation has been logged.
         self._clock = clock
-        self._pending_until_ms: Mapping[
-            bytes, float
-        ] = {}  # by topic ID; replaced as a whole, since threads read it
+        # By topic ID. It is replaced and never modified, because other threads read it.
+        self._pending_until_ms: Mapping[bytes, float] = {}
 
     async def create(self, names: Iterable[str]) -> Mapping[str, ErrorCode]:
-        """Create the topics that are missing, with the broker's defaults; the code of each that could not be.
+        """Create the missing topics with the broker's defaults, and return the error code of each one that failed.
 
-        The brokers' own topics get the partitions and settings of theirs (offsets.topic.*, transaction.state.log.*).
+        Internal topics get their own settings, such as `offsets.topic.*` and `transaction.state.log.*`.
         """
-        refused: dict[str, ErrorCode] = {}
-        wanted: list[NewTopic] = []
+        errors: dict[str, ErrorCode] = {}
+        topics: list[NewTopic] = []
         for name in names:
             if invalid_topic_name(name) is not None:
-                refused[name] = ErrorCode.INVALID_TOPIC_EXCEPTION
+                errors[name] = ErrorCode.INVALID_TOPIC_EXCEPTION
             elif name in self._metadata.image.unreadable:
-                refused[name] = ErrorCode.LEADER_NOT_AVAILABLE  # it is there, and may be mended
+                # The topic exists, and its znode may be fixed.
+                errors[name] = ErrorCode.LEADER_NOT_AVAILABLE
             else:
-                wanted.append(internal_topic(name, self._config()) or NewTopic(name))
-        results = await self.create_anywhere(wanted)
+                topics.append(internal_topic(name, self._config()) or NewTopic(name))
+        results = await self.create_anywhere(topics)
         if self._config().behavior.auto_creation_error:
             self._mark_pending(each for each in results if isinstance(each, TopicImage))
-        for topic, result in zip(wanted, results, strict=True):
+        for topic, result in zip(topics, results, strict=True):
             if isinstance(result, ApiError):
-                if self._refusals.count((topic.name, result.code)):  # clients ask twice a second
-                    by = (
+                if self._failures.count((topic.name, result.code)):  # Clients retry twice a second.
+                    hint = (
                         " (default.replication.factor)"
                         if result.code is ErrorCode.INVALID_REPLICATION_FACTOR
                         else ""
                     )
-                    logger.warning(
-                        "topic %s was asked for and could not be created: %s%s", topic.name, result, by
-                    )
-                refused[topic.name] = result.code
-        return refused
+                    logger.warning("Cannot auto-create topic %s: %s%s", topic.name, result, hint)
+                errors[topic.name] = result.code
+        return errors
 
     def _mark_pending(self, topics: Iterable[TopicImage]) -> None:
         now_ms = self._clock.monotonic_ms()
@@ -111,35 +109,40 @@ class TopicAutoCreation:
         return until_ms is not None and self._clock.monotonic_ms() < until_ms
 
     def tell(self, names: Sequence[str]) -> None:
-        """A client would have them made, which the settings forbid: it asks again, and may never say why it waits."""
-        if self._refusals.count((names[0], None)):
+        """Log that a client wants topics that may not be auto-created. Clients may retry without ever reporting it."""
+        if self._failures.count((names[0], None)):
             others = f" and {len(names) - 1} others" if len(names) > 1 else ""
-            text = "topic %s%s is asked for, and missing; create it, or set auto.create.topics.enable=true"
+            text = (
+                "A client requested the missing topic %s%s: create it, or set auto.create.topics.enable=true"
+            )
             logger.info(text, names[0], others)
 
     async def ensure(self, name: str) -> TopicImage:
-        """The topic, created with its settings if it is missing: for the brokers' own ones.
-
-        Raises: ApiError with the reason why it cannot be.
-        """
+        """Return an internal topic, creating it if it is missing, or raise ApiError."""
         topic = self._metadata.image.topics.get(name)
         if topic is not None:
             return topic
         (result,) = await self.create_anywhere([internal_topic(name, self._config()) or NewTopic(name)])
         if isinstance(result, ApiError):
-            if name in USES and name not in self._missed and not result.code.retriable:
-                self._missed.add(name)  # clients ask again for ever, and say nothing
-                use, setting = USES[name]
-                logger.warning("%s works: %s cannot be created: %s (%s)", use, name, result, setting)
+            if (
+                name in INTERNAL_TOPIC_USES
+                and name not in self._logged_failures
+                and not result.code.retriable
+            ):
+                self._logged_failures.add(name)  # Clients retry forever without reporting it.
+                feature, setting = INTERNAL_TOPIC_USES[name]
+                logger.warning(
+                    "%s are unavailable: cannot create %s: %s (%s)", feature, name, result, setting
+                )
             raise result
-        self._missed.discard(name)
+        self._logged_failures.discard(name)
         return result
 
     async def ensure_coordinators(self, topic: str) -> None:
-        """There are coordinators as soon as there is their topic.
+        """Make sure that a coordinator's internal topic exists.
 
-        Raises: ApiError COORDINATOR_NOT_AVAILABLE, whatever keeps the topic from being created: once there are enough
-        brokers, or there is a controller, it will be.
+        Every failure is raised as the retriable COORDINATOR_NOT_AVAILABLE, because the creation succeeds once there are
+        enough brokers and a controller.
         """
         try:
             await self.ensure(topic)
@@ -148,39 +151,39 @@ class TopicAutoCreation:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, reason) from None
 
     async def create_anywhere(self, topics: Sequence[NewTopic]) -> list[TopicImage | ApiError]:
-        """Each topic as this broker knows it then, created by whoever is the controller; or why it cannot be."""
+        """Have the controller create topics, and return each one as this broker's image then has it, or an error."""
         results: Sequence[TopicImage | ApiError | None]
         if self._is_controller():
             results = await self._topics.create(topics)
         else:
-            results = await self._ask_to_create(topics)
+            results = await self._forward_to_controller(topics)
         known = []
         for topic, result in zip(topics, results, strict=True):
-            # Created elsewhere, or another task was faster.
+            # The topic was created on another broker, or by a faster task.
             if result is None or (
                 isinstance(result, ApiError) and result.code == ErrorCode.TOPIC_ALREADY_EXISTS
             ):
-                result = await self._wait_known(topic.name)
+                result = await self._wait_for_topic(topic.name)
             known.append(result)
         return known
 
-    async def _ask_to_create(self, topics: Sequence[NewTopic]) -> Sequence[ApiError | None]:
-        from pykbroker.server.peers import controller_requests  # a broker that is alone asks nobody
+    async def _forward_to_controller(self, topics: Sequence[NewTopic]) -> Sequence[ApiError | None]:
+        from pykbroker.server.peers import controller_requests  # A single broker never needs this module.
 
         image = self._metadata.image
         broker = image.brokers.get(image.controller_id)
         controller = None if broker is None else self._connect(broker)
-        reason: object = "there is none now"
+        reason: object = "no controller is elected"
         if controller is not None:
             try:
                 return await controller_requests.create_topics(controller, topics)
             except OSError as error:
                 reason = error
-        refusal = ApiError(ErrorCode.LEADER_NOT_AVAILABLE, f"The controller cannot be asked: {reason}")
-        return [refusal] * len(topics)
+        failure = ApiError(ErrorCode.LEADER_NOT_AVAILABLE, f"The controller is unavailable: {reason}")
+        return [failure] * len(topics)
 
-    async def _wait_known(self, name: str) -> TopicImage | ApiError:
-        """The topic, as soon as the controller has told this broker of it."""
+    async def _wait_for_topic(self, name: str) -> TopicImage | ApiError:
+        """Wait until the topic appears in this broker's image."""
         with trio.move_on_after(LONGEST_WAIT_S):
             while True:
                 topic = self._metadata.image.topics.get(name)

@@ -1,12 +1,19 @@
-"""What is written straight into the znodes, as the tools before Kafka 3.0 did it, and as people still do.
+"""Administrative requests that are written directly to ZooKeeper, as the tools before Kafka 3.0 did.
 
-The controller watches four places: /brokers/topics for topics that it did not create, and for partitions that somebody
-added; /admin/delete_topics for topics that are to go; /admin/preferred_replica_election and /admin/reassign_partitions for
-what has its own requests today. The last two go when it is done, by which the tools know. What cannot be read is told and
-passed over. (Kafka: the handlers of KafkaController)
+The controller watches four paths:
 
-The watch on the topics is one that stays, and such a one is not told what happened while the connection to the znodes was
-gone: after every reconnect all topics are looked at.
+    /brokers/topics                     topics and partitions that another program has added
+    /admin/delete_topics                topics to delete
+    /admin/preferred_replica_election   preferred leader elections
+    /admin/reassign_partitions          reassignments
+
+It deletes the last two znodes when the work is done, which is how the tools know. A znode that cannot be parsed is
+logged and ignored.
+
+The watch on the topics is persistent, and such a watch misses the events during a disconnection. So all topics are
+checked after every reconnect.
+
+Kafka counterparts: the znode change handlers of KafkaController.
 """
 
 from __future__ import annotations
@@ -38,19 +45,19 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-DEPTH_OF_TOPICS = 3  # slashes in /brokers/topics/T
-Orders = list[znodes.PartitionOrder]
+TOPIC_PATH_DEPTH = 3  # The number of slashes in /brokers/topics/T.
+PartitionRequests = list[znodes.PartitionOrder]
 
 
 class ZnodeRequests:
-    """Each of `follows` runs while this broker is the controller, until it is cancelled. They raise ZkError, ApiError."""
+    """Each function in `tasks` runs during a controller term until it is cancelled, and may raise ZkError or ApiError."""
 
     def __init__(
         self,
         store: Store,
         metadata: MetadataCache,
         writer: ClusterWriter,
-        leaders: Leaders,
+        state_machine: Leaders,
         clock: Clock,
         unreadable: UnreadableZnodes,
     ) -> None:
@@ -58,75 +65,75 @@ class ZnodeRequests:
         self._store = store
         self._metadata = metadata
         self._writer = writer
-        self._leaders = leaders
+        self._state_machine = state_machine
         self._clock = clock
         self._lost_topics = LostTopics(writer)
         self.follows = (
-            self._topics,
+            self._watch_topics,
             self._lost_topics.run,
-            self._deletions,
-            self._elections,
-            self._moves,
+            self._watch_deletions,
+            self._watch_elections,
+            self._watch_reassignments,
         )
 
     # Topics.
 
-    async def _topics(self) -> None:
+    async def _watch_topics(self) -> None:
         written: set[str] = set()
-        news = trio.Event()
+        wakeup = trio.Event()
         may_have_missed = True
 
-        def heard(event: WatchEvent) -> None:
+        def on_event(event: WatchEvent) -> None:
             nonlocal may_have_missed
             if event.path in (None, znodes.BROKER_TOPICS):
                 may_have_missed = True
             elif event.type is EventType.NODE_DELETED:
-                if event.path.count("/") == DEPTH_OF_TOPICS:
+                if event.path.count("/") == TOPIC_PATH_DEPTH:
                     self._lost_topics.heard(event.path.rpartition("/")[2])
                 return
-            elif event.path.count("/") != DEPTH_OF_TOPICS:
+            elif event.path.count("/") != TOPIC_PATH_DEPTH:
                 if not self._is_unknown_state(event.path):
-                    return  # states of partitions are the controller's own
+                    return  # The controller writes the partition states itself.
                 self._writer.is_behind = True
             else:
                 written.add(event.path.rpartition("/")[2])
-            news.set()
+            wakeup.set()
 
-        await self._store.add_watch(znodes.BROKER_TOPICS, heard, recursive=True)
+        await self._store.add_watch(znodes.BROKER_TOPICS, on_event, recursive=True)
         try:
             while True:
                 if may_have_missed:
                     may_have_missed = False
-                    there = {*await image_loading.children(self._store, znodes.BROKER_TOPICS)}
-                    written |= there
-                    for name in self._metadata.image.topics.keys() - there:
+                    existing = {*await image_loading.children(self._store, znodes.BROKER_TOPICS)}
+                    written |= existing
+                    for name in self._metadata.image.topics.keys() - existing:
                         self._lost_topics.heard(name)
                 names = sorted(written)
                 written.clear()
-                if await self._different(names):  # mostly it was this controller that wrote them
-                    await self._take_in(names)
+                if await self._changed_topics(names):  # Usually this controller wrote them.
+                    await self._load_topics(names)
                 if self._writer.is_behind:
                     async with self._writer.change():
-                        pass  # it looks first
-                await news.wait()
-                news = trio.Event()
+                        pass  # Taking the lock reloads the metadata.
+                await wakeup.wait()
+                wakeup = trio.Event()
         finally:
             with trio.move_on_after(1, shield=True):
-                await self._store.remove_watch(znodes.BROKER_TOPICS, heard)
+                await self._store.remove_watch(znodes.BROKER_TOPICS, on_event)
 
     def _is_unknown_state(self, path: str) -> bool:
-        """Of a partition whose state could not be read: then somebody has mended it."""
+        """Return whether `path` is a partition state that could not be parsed earlier, and so may have been fixed."""
         _, _, _, topic, *rest = path.split("/")
         if len(rest) != 3 or rest[2] != "state" or not rest[1].isdecimal():
             return False
         known = self._metadata.image.partition(topic, int(rest[1]))
         return known is not None and not known.isr
 
-    async def _different(self, names: Sequence[str]) -> list[str]:
-        """Those of these topics whose znodes say something else than the image. Raises: ZkError."""
+    async def _changed_topics(self, names: Sequence[str]) -> list[str]:
+        """Return those of these topics whose znodes differ from the image."""
 
         async def differs(name: str) -> bool:
-            """Not if it is gone: only /admin/delete_topics deletes one."""
+            """Return False for a missing znode, because only /admin/delete_topics deletes a topic."""
             known = self._metadata.image.topics.get(name)
             if known is None:
                 return True
@@ -136,14 +143,14 @@ class ZnodeRequests:
                 return False
             return data != znodes.format_topic(known.topic_id, known.partitions)
 
-        found = zip(names, await each_of(names, differs), strict=True)
-        return [name for name, is_different in found if is_different]
+        results = zip(names, await each_of(names, differs), strict=True)
+        return [name for name, is_different in results if is_different]
 
-    async def _take_in(self, names: Sequence[str]) -> None:
-        """What is new of these topics, all together. Raises: ZkError, ApiError."""
+    async def _load_topics(self, names: Sequence[str]) -> None:
+        """Add the new topics and partitions among `names` to the image, in one change."""
         async with self._writer.change() as image:
-            doomed = {*await image_loading.children(self._store, znodes.DELETE_TOPICS)}
-            names = await self._different([each for each in names if each not in doomed])
+            being_deleted = {*await image_loading.children(self._store, znodes.DELETE_TOPICS)}
+            names = await self._changed_topics([each for each in names if each not in being_deleted])
             if not names:
                 return
             loaded = image_loading.LoadedImage(image)
@@ -155,25 +162,29 @@ class ZnodeRequests:
                 if isinstance(stored, str):
                     unreadable.add(stored)
                 elif stored.name in image.topics:
-                    topics.append(grown(image.topics[stored.name], stored.assignment, loaded))
+                    topics.append(
+                        _with_added_partitions(image.topics[stored.name], stored.assignment, loaded)
+                    )
                 else:
                     topics.append(
                         await image_loading.complete(stored, loaded, lambda: random_uuid(self._clock))
                     )
             after = image.with_topics(topics)._replace(unreadable=frozenset(unreadable))
             await self._writer.commit([await loaded.all_repairs(self._store)], after)
-            await self._leaders.look_at([each.name for each in topics])
+            await self._state_machine.look_at([each.name for each in topics])
         for each in topics:
             logger.info(
-                "topic %s was written by somebody else: %d partitions", each.name, len(each.partitions)
+                "Loaded topic %s with %d partitions, which another program wrote to ZooKeeper",
+                each.name,
+                len(each.partitions),
             )
 
-    async def _deletions(self) -> None:
+    async def _watch_deletions(self) -> None:
         while True:
             changed = OneChange()
             names, _ = await self._store.children(znodes.DELETE_TOPICS, changed)
             if names:
-                # Those that this controller began are gone from it.
+                # Skip the deletions that this controller has already begun.
                 async with self._writer.change() as image:
                     waiting = {each.name for each in image.deleted.values() if not each.is_replaced}
                     names = [
@@ -181,34 +192,40 @@ class ZnodeRequests:
                         for each in await image_loading.children(self._store, znodes.DELETE_TOPICS)
                         if each not in waiting
                     ]
-                    if names:  # also what stands for no topic goes, or for one that cannot be read
-                        logger.info("somebody else deletes %d topics", len(image.topics.keys() & {*names}))
+                    if names:  # This also removes markers for unknown or unreadable topics.
+                        logger.info(
+                            "Deleting %d topics as requested in %s",
+                            len(image.topics.keys() & {*names}),
+                            znodes.DELETE_TOPICS,
+                        )
                         await self._writer.deletions.begin(names, are_marked=True)
             await changed.wait()
 
-    # Orders.
+    # Elections and reassignments.
 
-    async def _elections(self) -> None:
-        async def elect(orders: Orders) -> None:
-            tell(await self._leaders.elect([(each.topic, each.partition) for each in orders]))
+    async def _watch_elections(self) -> None:
+        async def elect(requests: PartitionRequests) -> None:
+            _log_failures(
+                await self._state_machine.elect([(each.topic, each.partition) for each in requests])
+            )
 
-        await self._carry_out(znodes.PREFERRED_ELECTION, elect)
+        await self._watch_requests(znodes.PREFERRED_ELECTION, elect)
 
-    async def _moves(self) -> None:
-        async def move(orders: Orders) -> None:
-            wanted = {(each.topic, each.partition): each.replicas for each in orders}
-            tell(await self._leaders.reassign(wanted))
-            while any(self._moves_still(*place) for place in wanted):
+    async def _watch_reassignments(self) -> None:
+        async def reassign(requests: PartitionRequests) -> None:
+            targets = {(each.topic, each.partition): each.replicas for each in requests}
+            _log_failures(await self._state_machine.reassign(targets))
+            while any(self._is_reassigning(*key) for key in targets):
                 await self._metadata.wait_change()
 
-        await self._carry_out(znodes.REASSIGNMENT, move)
+        await self._watch_requests(znodes.REASSIGNMENT, reassign)
 
-    def _moves_still(self, topic: str, index: int) -> bool:
+    def _is_reassigning(self, topic: str, index: int) -> bool:
         partition = self._metadata.image.partition(topic, index)
         return partition is not None and is_moving(partition)
 
-    async def _carry_out(self, path: str, work: Callable[[Orders], Awaitable[None]]) -> None:
-        """Whatever comes to stand there; it goes when it is done."""
+    async def _watch_requests(self, path: str, work: Callable[[PartitionRequests], Awaitable[None]]) -> None:
+        """Run `work` for each request that appears at `path`, and then delete the znode."""
         while True:
             changed = OneChange()
             if await self._store.exists(path, changed) is None:
@@ -218,17 +235,19 @@ class ZnodeRequests:
                 data, _ = await self._store.get(path)
                 await work(znodes.parse_partition_orders(path, data))
             except znodes.MalformedZnode as error:
-                logger.error("an order is passed over: %s", error)
+                logger.error("Ignoring a malformed request in ZooKeeper: %s", error)
             except NoNode:
                 continue
             await self._store.multi([Delete(each) for each in await image_loading.below(self._store, path)])
 
 
-def grown(known: TopicImage, written: znodes.Assignment, loaded: image_loading.LoadedImage) -> TopicImage:
-    """The topic with the partitions that somebody has added to its znode. Nothing else counts there."""
-    lives = lives_of(loaded.image.brokers)
+def _with_added_partitions(
+    known: TopicImage, written: znodes.Assignment, loaded: image_loading.LoadedImage
+) -> TopicImage:
+    """Return the topic with the partitions that were added to its znode. Other changes to the znode are ignored."""
+    incarnations = lives_of(loaded.image.brokers)
     added = [
-        znodes.new_partition(index, replicas, lives)
+        znodes.new_partition(index, replicas, incarnations)
         for index, replicas in enumerate(written.replicas)
         if index >= len(known.partitions)
     ]
@@ -240,10 +259,10 @@ def grown(known: TopicImage, written: znodes.Assignment, loaded: image_loading.L
     return topic
 
 
-def tell(outcome: dict[tuple[str, int], ApiError | None]) -> None:
-    """Nobody else hears of it."""
-    refused: Iterable[str] = (
+def _log_failures(outcome: dict[tuple[str, int], ApiError | None]) -> None:
+    """Log the failures, because these requests have no response."""
+    failures: Iterable[str] = (
         f"{topic}-{index}: {error}" for (topic, index), error in outcome.items() if error
     )
-    for each in refused:
-        logger.warning("an order in the znodes cannot be carried out for %s", each)
+    for each in failures:
+        logger.warning("Cannot execute the request in ZooKeeper for %s", each)

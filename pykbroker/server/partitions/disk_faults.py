@@ -40,12 +40,12 @@ class DiskFaults:
     def record_write_failure(self, error: OSError) -> None:
         if not self.write_failed and not self._closed:
             self.write_failed = True
-            logger.error("%s cannot be written: %s", self._name, error)
+            logger.error("Cannot write to %s: %s", self._name, error)
         self._report(error)
 
     def record_write_success(self) -> None:
         self.write_failed = False
-        logger.warning("%s can be written again", self._name)
+        logger.warning("Writes to %s succeed again", self._name)
 
     def record_read_failure(self, error: OSError, offset: int) -> None:
         """Record a failed read that began at `offset`.
@@ -55,7 +55,7 @@ class DiskFaults:
         text = str(error)
         if text not in self._read_errors and len(self._read_errors) < MAX_LOGGED_READ_ERRORS:
             self._read_errors = (*self._read_errors, text)
-            logger.error("%s cannot be read: %s", self._name, error)
+            logger.error("Cannot read from %s: %s", self._name, error)
         if error.filename is None:
             self.unreadable_from = offset
             self._report(error)

@@ -1,4 +1,4 @@
-"""Fetches that wait for more to read, and in which order they go on."""
+"""The tasks and fetches that wait for a partition, and the order in which they are woken."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from pykbroker.server.partitions.partition_reads import READ_ALL
 
 UNPARKED_AT_ONCE = 50
 AWAKE_AT_ONCE = 16
-ASLEEP, IN_LINE, AWAKE, OVER = range(4)
+WAITING, QUEUED, RUNNING, CLOSED = range(4)
 
 
 class PartitionWaiters:
-    """All that waits for one partition.
+    """The tasks and fetches that wait for one partition.
 
     Attributes:
         parked: The tasks that wait for a change, such as a flush or a higher high watermark. Each one checks its own
@@ -56,7 +56,7 @@ class PartitionWaiters:
                 waiter.wake()
 
     def wake_committed(self, include_followers: bool) -> None:
-        """Wake all that waits for a higher high watermark."""
+        """Wake the tasks and fetches that wait for a higher high watermark."""
         self.unpark()
         for waiters in self.fetches[: None if include_followers else READ_ALL]:
             for waiter in tuple(waiters):
@@ -72,55 +72,55 @@ class HasWaiters(Protocol):
 
 
 class Awakening:
-    """The fetches of a broker that are to read again: AWAKE_AT_ONCE of them do, the others stand in line.
+    """Limits how many woken fetches of a broker read at a time, and queues the others.
 
-    One append may end the wait of thousands. Trio runs all tasks that are ready before it looks at anything else, so they
-    are woken a few at a time: whoever has read lets the next one go on, in the next round of the loop.
+    One append can end the wait of thousands of fetches, and Trio runs all ready tasks before it polls the sockets
+    again. So each fetch that has finished reading wakes the next one, which runs in the next iteration of the event
+    loop.
     """
 
     def __init__(self) -> None:
-        self._awake = 0
-        self._line: deque[FetchWaiter] = deque()
+        self._running = 0
+        self._queue: deque[FetchWaiter] = deque()
 
     def wake(self, waiter: FetchWaiter) -> bool:
-        """Whether it may go on now; else `FetchWaiter.go_on` is called later."""
-        if self._awake < AWAKE_AT_ONCE:
-            self._awake += 1
+        """Return True if the waiter may run now. Otherwise queue it for a later call of `FetchWaiter.resume`."""
+        if self._running < AWAKE_AT_ONCE:
+            self._running += 1
             return True
-        self._line.append(waiter)
+        self._queue.append(waiter)
         return False
 
     def has_read(self) -> None:
-        """One that was awake waits again, or is over."""
-        while self._line:
-            if self._line.popleft().go_on():
+        """Pass the turn of a fetch that has finished reading to the next one in the queue."""
+        while self._queue:
+            if self._queue.popleft().go_on():
                 return
-        self._awake -= 1
+        self._running -= 1
 
 
 class FetchWaiter:
-    """One fetch that waits for bytes on some partitions: one event for all, set when reading again may be worth it.
+    """A fetch that waits for `missing_bytes` more bytes on any of its partitions.
 
-    Appends count down the bytes that are missing. They may count too much (a partition gives no more than the reader's limit
-    for it), never too little: who is woken reads again and waits once more if that was not enough. Always `close` it, or the
-    partitions keep it. (Kafka: DelayedFetch)
+    Appends count down the missing bytes. They may count too many, because the fetch has a limit per partition, but
+    never too few. A woken fetch reads again and waits once more if it still has too little. Always call `close`, or the
+    partitions keep the waiter.
 
-    missing_bytes: how much has to become readable before it is worth to read again. isolation: of the fetch, which says what
-    bounds it.
+    Kafka counterpart: DelayedFetch.
     """
 
-    __slots__ = ("_awakening", "_event", "_isolation", "_missing_bytes", "_partitions", "_state")
+    __slots__ = ("_event", "_isolation", "_missing_bytes", "_partitions", "_state", "_wakeup_queue")
 
     def __init__(
         self,
         partitions: Sequence[HasWaiters],
         missing_bytes: int,
-        awakening: Awakening,
+        wakeup_queue: Awakening,
         isolation: int = 0,
     ) -> None:
         self._event = trio.Event()
-        self._awakening = awakening
-        self._state = ASLEEP
+        self._wakeup_queue = wakeup_queue
+        self._state = WAITING
         self._missing_bytes = missing_bytes
         self._partitions = partitions
         self._isolation = isolation
@@ -128,34 +128,34 @@ class FetchWaiter:
             partition.waiters.fetches[isolation][self] = None
 
     def appended(self, count: int) -> None:
-        """`count` more bytes can be read."""
+        """Record that `count` more bytes are readable."""
         self._missing_bytes -= count
         if self._missing_bytes <= 0:
             self.wake()
 
     def wake(self) -> None:
-        """Read again: there is enough, or something else changed."""
-        if self._state == ASLEEP:
-            self._state = IN_LINE
-            if self._awakening.wake(self):
+        """Make the fetch read again, because there is enough data or the partition has changed."""
+        if self._state == WAITING:
+            self._state = QUEUED
+            if self._wakeup_queue.wake(self):
                 self.go_on()
 
     def go_on(self) -> bool:
-        """It is this one's turn; False if it is over."""
-        if self._state != IN_LINE:
+        """Give this fetch its turn. Return False if it has been closed."""
+        if self._state != QUEUED:
             return False
-        self._state = AWAKE
+        self._state = RUNNING
         self._event.set()
         return True
 
-    def _sleep(self, state: int) -> None:
+    def _end_turn(self, state: int) -> None:
         before, self._state = self._state, state
-        if before == AWAKE:
-            self._awakening.has_read()
+        if before == RUNNING:
+            self._wakeup_queue.has_read()
 
     def rearm(self, missing_bytes: int) -> None:
-        """Wait once more."""
-        self._sleep(ASLEEP)
+        """Prepare to wait again."""
+        self._end_turn(WAITING)
         self._event = trio.Event()
         self._missing_bytes = missing_bytes
 
@@ -163,6 +163,6 @@ class FetchWaiter:
         await self._event.wait()
 
     def close(self) -> None:
-        self._sleep(OVER)
+        self._end_turn(CLOSED)
         for partition in self._partitions:
             partition.waiters.fetches[self._isolation].pop(self, None)

@@ -1,4 +1,4 @@
-"""What all fetches of a broker share."""
+"""The state that all fetches of a broker share."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ from pykbroker.server.partitions.fetch_waiters import Awakening
 
 
 class Fetches:
-    """sessions: of all connections. awakening: in which order those that wait go on. max_bytes: `fetch.max.bytes`, the most
-    that one may be answered.
-    """
+    """The fetch session cache, the wakeup queue and `fetch.max.bytes`. Kafka counterpart: FetchManager."""
 
     def __init__(self, config: BrokerConfig, clock: Clock) -> None:
         self.sessions = FetchSessions(

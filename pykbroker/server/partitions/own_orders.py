@@ -1,8 +1,8 @@
-"""What follows for the replicas of a broker from its own image of the cluster.
+"""The replica commands that a broker derives from its own metadata image.
 
-At the start the image says which there are. Later on it depends on who decides. The controller carries out its own orders
-here, before a change is answered. Any other broker gets its orders from the controller (LeaderAndIsr, StopReplica), and
-learns only settings and ISRs from the image.
+At startup the image determines which replicas the broker hosts. After that, the controller applies its commands to its
+own replicas here, before it responds to the request that caused them. Any other broker receives LeaderAndIsr and
+StopReplica requests, and takes only configurations and ISRs from the image.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pykbroker.server.partitions.replicas import Replicas
 
 
 class OwnOrders:
-    """have_begun: the logs are loaded."""
+    """Applies changes of the metadata image to this broker's replicas. `is_loaded` is set once the logs are loaded."""
 
     def __init__(self, broker_id: int, replicas: Replicas) -> None:
         self._broker_id = broker_id
@@ -21,38 +21,38 @@ class OwnOrders:
         self.have_begun = False
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Raises: StartError."""
+        """Apply a new image. The first one loads the logs, and may raise StartError."""
         is_controller = new.controller_id == self._broker_id
         if not self.have_begun:
             self._replicas.load(new if is_controller else without_leader(new, self._broker_id))
             self.have_begun = True
         elif is_controller:
-            began = new.controller_epoch != old.controller_epoch
-            orders = orders_for(self._broker_id, ClusterImage() if began else old, new)
-            moved = moved_away(self._replicas, self._broker_id, new) if began else ()
-            self._replicas.follow(orders._replace(stop=(*orders.stop, *moved)))
+            is_new_term = new.controller_epoch != old.controller_epoch
+            commands = orders_for(self._broker_id, ClusterImage() if is_new_term else old, new)
+            removed = moved_away(self._replicas, self._broker_id, new) if is_new_term else ()
+            self._replicas.follow(commands._replace(stop=(*commands.stop, *removed)))
         else:
-            self._hear(old, new)
+            self._apply_metadata(old, new)
 
     def put_in_doubt(self) -> None:
-        """The broker's registration is gone, so others may have been elected (roles.py)."""
+        """Put every leader that has followers in doubt, because the broker's registration is gone (roles.py)."""
         for each in self._replicas:
             each.in_doubt |= each.followers is not None
 
     def lead_nothing(self) -> None:
-        """Before the logs tell older znodes how far they go, by which leaders are chosen: they must not go on meanwhile."""
+        """Stop leading before metadata recovery, which chooses leaders by their log ends, so the logs must not grow."""
         self._replicas.resign_all()
 
     def lead_again(self) -> None:
-        """Before the broker registers anew, after which the controller tells it everything."""
+        """Undo `resign_all` before the broker registers again. The controller then sends it the full state."""
         self._replicas.allow_leading()
 
     def repeat(self, image: ClusterImage) -> None:
-        """All that this broker has told itself, if it is the controller."""
+        """Apply the full state of `image` again, if this broker is the controller."""
         if image.controller_id == self._broker_id:
             self._replicas.follow(orders_for(self._broker_id, ClusterImage(), image))
 
-    def _hear(self, old: ClusterImage, new: ClusterImage) -> None:
+    def _apply_metadata(self, old: ClusterImage, new: ClusterImage) -> None:
         changes = orders_for(self._broker_id, old, new)
         for name, config in changes.configs.items():
             if self._replicas.settings.knows(name):
@@ -62,18 +62,19 @@ class OwnOrders:
 
 
 def without_leader(image: ClusterImage, broker_id: int) -> ClusterImage:
-    """The cluster as a broker may take it that has just come back: it leads nothing before the controller says so."""
+    """Return the image that a restarted broker may assume: it leads nothing until the controller says so."""
     topics = []
     for topic in image.topics.values():
         if any(each.leader == broker_id for each in topic.partitions):
-            rows = (not_leading(each, broker_id) for each in topic.partitions)
-            topics.append(topic._replace(partitions=tuple(rows)))
+            partitions = (not_leading(each, broker_id) for each in topic.partitions)
+            topics.append(topic._replace(partitions=tuple(partitions)))
     return image.with_topics(topics)
 
 
 def moved_away(replicas: Replicas, broker_id: int, image: ClusterImage) -> list[StopReplica]:
-    """Replicas that are held here, and that this complete image of the cluster gives to other brokers: the controller that
-    moved them may have died before it said so.
+    """Return commands to delete the local replicas that this complete image assigns only to other brokers.
+
+    The controller that reassigned them may have failed before it sent StopReplica.
     """
     return [
         StopReplica(topic.name, each.index, each.leader_epoch, deletes=True)

@@ -48,7 +48,7 @@ from pykbroker.server.partitions.partition_reads import (
     READ_COMMITTED,
     READ_UNCOMMITTED,
     PartitionRead,
-    aborted_transactions,
+    aborted_in,
     diverging_epoch,
     skip_empty_batches,
 )
@@ -68,7 +68,7 @@ class Partition:
         "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
         "settings", "flush_messages", "sends_throttled", "fetches_throttled", "min_isr", "has_few", "_logged_isr",
-        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_pipelines",
+        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_rejected_batches",
     )  # fmt: skip
 
     def __init__(
@@ -110,7 +110,7 @@ class Partition:
         self.faults = DiskFaults(topic, index)
         self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, rules.flushes)
         self.broker_id, self.clock, self._threads = broker_id, clock, threads
-        self.rules, self._pipelines = rules, rules.pipelines
+        self.rules, self._rejected_batches = rules, rules.pipelines
         self.take_settings(settings)
 
     def __str__(self) -> str:
@@ -195,7 +195,9 @@ class Partition:
     def _not_leader_error(self) -> ApiError:
         return ApiError(
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
-            f"{self} is being deleted or shut down" if self.closed else f"broker {self.leader} leads {self}",
+            f"{self} is being deleted or shut down"
+            if self.closed
+            else f"the leader of {self} is broker {self.leader}",
         )
 
     def has_doubt(self) -> bool:
@@ -227,8 +229,9 @@ class Partition:
         if self._logged_isr != self.isr:  # Producers may retry without ever reporting the error.
             self._logged_isr = self.isr
             logger.warning(
-                "%s-%d takes no writes with acks=all: of its replicas %s only %s are in sync, and min.insync.replicas is %d",
-                *(self.topic, self.index, list(self.replicas), list(self.isr), self.min_isr),
+                "Rejecting acks=all writes to %s (NOT_ENOUGH_REPLICAS): the ISR is %s of replicas %s, and"
+                " min.insync.replicas is %d",
+                *(self, list(self.isr), list(self.replicas), self.min_isr),
             )
         raise ApiError(
             ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -358,15 +361,15 @@ class Partition:
             self.check_min_insync_replicas()
         if header is None:
             header = header_of(records)
-        if self._pipelines.open:
-            self._check_pipeline(header, only_unknown=True)
+        if self._rejected_batches.open:
+            self._check_rejected_batches(header, only_unknown=True)
         try:
             appended = self.log.append(
                 records, self.leader_epoch, self.clock.now_ms(), origin, checked, header
             )
         except ApiError as error:
             if error.code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-                self._check_pipeline(header)
+                self._check_rejected_batches(header)
             raise
         except OSError as error:
             self.faults.record_write_failure(error)
@@ -409,9 +412,11 @@ class Partition:
         """Record that a client's batch was rejected, so that the producer's later in-flight batches get the same error."""
         code = error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
         if code.retriable and header is not None:
-            self._pipelines.refuse((self.topic_id, self.index), header, code, self.clock.monotonic_ms())
+            self._rejected_batches.refuse(
+                (self.topic_id, self.index), header, code, self.clock.monotonic_ms()
+            )
 
-    def _check_pipeline(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
+    def _check_rejected_batches(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
         """If an earlier batch of this producer was rejected and not retried yet, raise the same error.
 
         Before the append, only unknown producers need the check, because the log accepts any sequence number from them.
@@ -425,9 +430,9 @@ class Partition:
         if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
             last_sequence = producer.batches[-1].last_sequence
         key, now_ms = (self.topic_id, self.index), self.clock.monotonic_ms()
-        code = self._pipelines.refused(key, batch, last_sequence, now_ms)
+        code = self._rejected_batches.refused(key, batch, last_sequence, now_ms)
         if code is not None:
-            raise ApiError(code, "a batch that this producer has sent before was refused, and comes first")
+            raise ApiError(code, "an earlier batch of this producer was rejected and must be retried first")
 
     def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, raises_epoch: bool) -> int:
         """Append a transaction marker, even if no transaction is open, and return the offset after it.
@@ -541,8 +546,9 @@ class Partition:
             records = log.read_or_point(offset, max_bytes, upto, min_one, at_once)
             if records and not len(records) % HEADER_SIZE and isolation != READ_ALL:
                 records = skip_empty_batches(log, records, max_bytes, upto, min_one, at_once)
-            needs_aborted = isolation == READ_COMMITTED and records
-            aborted = aborted_transactions(log, offset, upto, records) if needs_aborted else ()
+            aborted = (
+                aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()
+            )
         except OSError as error:
             self.faults.record_read_failure(error, offset)
             raise

@@ -53,16 +53,14 @@ def diverging_epoch(log: Log, offset: int, last_fetched_epoch: int) -> EpochEnd 
     epoch_end = log.epochs.end_offset(last_fetched_epoch, log.log_end_offset)
     if epoch_end.epoch == NO_EPOCH or epoch_end.end_offset == NO_OFFSET:
         raise ApiError(
-            ErrorCode.OFFSET_OUT_OF_RANGE, f"nothing is known of leader epoch {last_fetched_epoch}"
+            ErrorCode.OFFSET_OUT_OF_RANGE, f"the log has no end offset for leader epoch {last_fetched_epoch}"
         )
     if offset < log.log_start_offset:
         raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE)
     return epoch_end if parts(epoch_end, last_fetched_epoch, offset) else None
 
 
-def aborted_transactions(
-    log: Log, offset: int, upto: int, records: bytes | FileSlice
-) -> Sequence[tuple[int, int]]:
+def aborted_in(log: Log, offset: int, upto: int, records: bytes | FileSlice) -> Sequence[tuple[int, int]]:
     """Return the aborted transactions that overlap `records`, which were read from `offset`."""
     aborted = log.aborted_transactions(offset, upto)
     if not aborted:

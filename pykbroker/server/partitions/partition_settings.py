@@ -1,11 +1,10 @@
-"""The settings of the partitions on this broker, and how changes of them get there.
+"""The effective topic settings of this broker's partitions, and how changes reach them.
 
-The settings of a topic stand before those of the broker (config/topic.py). What follows from both is worked out once for all
-topics on which the same is set, since there may be very many.
+A topic's overrides take precedence over the broker's settings (config/topic.py). There may be very many topics, so
+those with the same overrides share one resolved result.
 
-A change of the broker's settings, or of a wide topic's, may concern ten thousand partitions. Some of them have it at once,
-and the others are outdated until upkeep has renewed them, a few at a time. A partition always gets the settings of that
-moment, so whatever changes meanwhile wins.
+One change can affect ten thousand partitions. The first batch of them is updated at once, and upkeep updates the rest
+in further batches. A partition always gets the settings that are current at that moment, so the latest change wins.
 """
 
 from __future__ import annotations
@@ -20,23 +19,26 @@ from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.server.partitions.partition import Partition
 
-RENEWED_AT_ONCE = 200  # partitions, in some milliseconds
-MOST_RESOLVED = 1_000  # sets of topic settings whose outcome is remembered
+RENEWED_AT_ONCE = 200  # A batch of partitions takes a few milliseconds.
+MOST_RESOLVED = 1_000  # The number of distinct sets of overrides to cache.
 
 
 class PartitionSettings:
-    """config: the broker's settings. partitions_of: the partitions of a topic that are open here.
+    """Resolves topic settings and applies them to the open partitions, which `partitions_of` returns.
 
-    flush_times_changed: set when some topic's flush.ms is another one. has_outdated: set when partitions wait for their
-    settings. Upkeep waits for both, and puts a new event in their place.
+    Upkeep waits for the two events, and replaces each after it was set.
+
+    Attributes:
+        flush_times_changed: Set when the `flush.ms` of a topic has changed.
+        has_outdated: Set when partitions are waiting for new settings.
     """
 
     def __init__(self, config: BrokerConfig, partitions_of: Callable[[str], Iterable[Partition]]) -> None:
         self._config = config
         self._partitions_of = partitions_of
-        self._overrides: dict[str, Mapping[str, str]] = {}  # what is set on each topic
+        self._overrides: dict[str, Mapping[str, str]] = {}
         self._settings: dict[str, TopicSettings] = {}
-        self._resolved: dict[frozenset[tuple[str, str]], TopicSettings] = {}  # by what is set on a topic
+        self._resolved: dict[frozenset[tuple[str, str]], TopicSettings] = {}  # Keyed by overrides.
         self._outdated: dict[Partition, None] = {}
         self.flush_times_changed = trio.Event()
         self.has_outdated = trio.Event()
@@ -45,41 +47,41 @@ class PartitionSettings:
         return topic in self._settings
 
     def of(self, topic: str) -> TopicSettings:
-        """The broker's own for a topic of which nothing is known."""
+        """Return a topic's settings, or the broker's defaults for an unknown topic."""
         if topic not in self._settings:
             self.configure(topic, {})
         return self._settings[topic]
 
     def resolve(self, overrides: Mapping[str, str]) -> TopicSettings:
-        """What follows for a topic on which this is set."""
-        same = frozenset(overrides.items())
-        settings = self._resolved.get(same)
+        """Return the effective settings of a topic with these overrides."""
+        key = frozenset(overrides.items())
+        settings = self._resolved.get(key)
         if settings is None:
             if len(self._resolved) >= MOST_RESOLVED:
                 self._resolved.clear()
-            settings = self._resolved[same] = resolve(self._config, overrides)
+            settings = self._resolved[key] = resolve(self._config, overrides)
         return settings
 
     def configure(self, topic: str, overrides: Mapping[str, str]) -> None:
-        """This is set on a topic now."""
-        if self._overrides.get(topic) != overrides:  # a new controller gives all orders anew
-            self._note(topic, overrides)
+        """Set a topic's overrides."""
+        if self._overrides.get(topic) != overrides:  # A new controller sends all configurations again.
+            self._set_overrides(topic, overrides)
             self.renew()
 
     def reconfigure(self, config: BrokerConfig) -> None:
-        """The broker's settings are others."""
+        """Apply a change of the broker's configuration."""
         self._config = config
         self._resolved.clear()
         for topic, overrides in self._overrides.items():
-            self._note(topic, overrides)
+            self._set_overrides(topic, overrides)
         self.renew()
 
     def forget(self, topic: str) -> None:
-        """This broker holds nothing of it any more."""
+        """Forget a topic that has no replica on this broker any more."""
         self._overrides.pop(topic, None)
         self._settings.pop(topic, None)
 
-    def _note(self, topic: str, overrides: Mapping[str, str]) -> None:
+    def _set_overrides(self, topic: str, overrides: Mapping[str, str]) -> None:
         before = self._settings.get(topic)
         settings = self.resolve(overrides)
         self._overrides[topic], self._settings[topic] = overrides, settings
@@ -89,7 +91,7 @@ class PartitionSettings:
             self.flush_times_changed.set()
 
     def renew(self) -> bool:
-        """Give some of the outdated partitions their settings; whether there are more of them."""
+        """Update one batch of outdated partitions, and return whether more remain."""
         for partition in list(islice(self._outdated, RENEWED_AT_ONCE)):
             del self._outdated[partition]
             settings = self._settings.get(partition.topic)

@@ -1,8 +1,9 @@
-"""What is deleted at a log's beginning when somebody asks for it, and until when that is waited for (DeleteRecords).
+"""DeleteRecords: advancing a partition's log start offset, and waiting for the followers to do the same.
 
-The records are gone from view at once. Followers hear where the log begins with their next answers, and say with the
-requests after these how far they have come: the low watermark is the least beginning of all replicas that live. (Kafka:
-Partition.deleteRecordsOnLeader, lowWatermarkIfLeader, DelayedDeleteRecords)
+The records become invisible at once. Followers learn the new log start offset from their next fetch response and report
+their own in the following request. The low watermark is the lowest log start offset of all live replicas.
+
+Kafka counterparts: Partition.deleteRecordsOnLeader, Partition.lowWatermarkIfLeader, DelayedDeleteRecords.
 """
 
 from __future__ import annotations
@@ -17,9 +18,12 @@ HIGH_WATERMARK = -1
 
 
 def delete_records(partition: Partition, before_offset: int) -> int:
-    """Let the log start at `before_offset` (-1: at the high watermark); where it starts then.
+    """Advance the log start offset to `before_offset`, or to the high watermark for -1, and return the log start
+    offset.
 
-    Raises: ApiError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION (only compacted), OFFSET_OUT_OF_RANGE; OSError.
+    Raises:
+        ApiError: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, or POLICY_VIOLATION for a topic that is only compacted.
+        OSError: The disk failed.
     """
     partition.check_leader()
     name = f"{partition.topic}-{partition.index}"
@@ -41,10 +45,9 @@ def delete_records(partition: Partition, before_offset: int) -> int:
 
 
 async def wait_low_watermark(partition: Partition, offset: int, live: Callable[[], Iterable[int]]) -> int:
-    """The low watermark, as soon as it is not below `offset`. live: brokers that are waited for. The caller sets the
-    deadline.
+    """Wait until the low watermark of the `live` brokers reaches `offset`, and return it. The caller sets the deadline.
 
-    Raises: ApiError NOT_LEADER_OR_FOLLOWER when the leadership is lost meanwhile.
+    This raises NOT_LEADER_OR_FOLLOWER if the leadership is lost in the meantime.
     """
     while True:
         partition.check_leader()

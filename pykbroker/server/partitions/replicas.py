@@ -1,17 +1,18 @@
-"""All partitions that this broker holds, as the controller orders it.
+"""The replicas that this broker hosts, and the execution of the controller's commands.
 
-Theory of operation. `follow(orders)` opens logs for partitions that are new to this broker, passes leaders, ISRs and
-settings on, and closes and deletes what it is told to stop. Orders of a former controller are refused, and nothing is ever
-deleted because it is missing somewhere. It is synchronous and raises nothing that a disk can cause: a log that cannot be
-opened is kept as failed, and each use of it answers KAFKA_STORAGE_ERROR until `retry_failed` succeeds in opening it.
+`apply_commands` opens the logs of new replicas, passes on leaders, ISRs and configurations, and closes or deletes the
+replicas that it is told to stop. It rejects the commands of a former controller, and never deletes a log because it is
+missing from some metadata. It is synchronous and raises no disk error. A log that cannot be opened is recorded as
+failed, and every use of it gets KAFKA_STORAGE_ERROR until `retry_failed` opens it.
 
-A log that was there at the start, or is new, rests until somebody asks for its partition: the order is kept, and carried out
-then. To lead a partition its log need not be open; to follow a leader it must be. Who goes over all partitions sees those
-that are awake; `wake_next` wakes the others.
+Logs are opened lazily. A follower needs an open log, but a leader does not until it gets a request. So the command for
+a log that existed at startup, or for a new one, is *deferred* until the partition is first looked up. Iteration yields
+only the open partitions, and `open_next_deferred` opens the others.
 
-Requests find a partition by name or by topic id, two dict look-ups without making a key.
+A lookup by name or by topic ID takes two dictionary lookups and allocates no key. Periodic work on the logs is in
+server/upkeep.
 
-What has to be done to the logs now and then, whatever the clients do, stands in upkeep.py. (Kafka: ReplicaManager.scala)
+Kafka counterpart: ReplicaManager.
 """
 
 from __future__ import annotations
@@ -61,15 +62,15 @@ logger = get_logger(__name__)
 
 Partitions = dict[int, Partition]
 
-DELETED_AT_ONCE = 20  # logs, in a millisecond or two
-LONGEST_SILENCE_MS = 2_000  # of a follower, beside the time that its fetches may wait
+DELETED_AT_ONCE = 20  # Deleting this many logs takes a millisecond or two.
+# How long a live follower may be silent, in addition to the wait time of its fetches.
+LONGEST_SILENCE_MS = 2_000
 
 
 class Replicas:
-    """The partitions of this broker.
+    """The replicas of this broker.
 
-    image: the cluster as this broker knows it, now; only to say why a partition is not here. throttles: how fast replicas
-    are copied.
+    `image` returns the current metadata image. It only explains why a partition is not here, and resolves topic IDs.
     """
 
     def __init__(
@@ -82,7 +83,6 @@ class Replicas:
         image: Callable[[], ClusterImage],
         others_may_lead: Callable[[], bool] = lambda: False,
     ) -> None:
-        """others_may_lead: as in ReplicaRules."""
         self.logs = ReplicaLogs(log_dirs, broker_id, clock)
         self.settings = PartitionSettings(config, lambda topic: self._topics.get(topic, {}).values())
         self._log_dirs = log_dirs
@@ -90,17 +90,18 @@ class Replicas:
         self._threads = threads
         self._broker_id = broker_id
         self._image = image
-        self.new_partition: Callable[..., Partition] = Partition  # or what else counts
+        self.new_partition: Callable[..., Partition] = Partition  # Metrics substitute a subclass.
         self._keeps_resigned = False
-        self._controller_epoch = 0  # of the latest orders
+        self._controller_epoch = 0  # The epoch of the latest commands.
         self._topics: dict[str, Partitions] = {}
         self._by_id: dict[bytes, Partitions] = {}
         self._failed: dict[tuple[str, int], tuple[HoldReplica, OSError]] = {}
-        self._resting: dict[str, dict[int, HoldReplica]] = {}  # orders for logs that nobody has asked for yet
-        self.fetchers: Fetchers | None = None  # None: this broker follows nobody
-        self.failed_log_dirs: FailedLogDirs | None = None  # None: nobody else could lead
-        self.has_doubtful_log = trio.Event()  # of a log that others have, too
-        self.has_new_log = trio.Event()  # the same
+        self._deferred: dict[str, dict[int, HoldReplica]] = {}
+        self.fetchers: Fetchers | None = None  # This is None until replication starts.
+        self.failed_log_dirs: FailedLogDirs | None = None  # So is this.
+        # Set when the log of a replicated partition may have lost records.
+        self.has_doubtful_log = trio.Event()
+        self.has_new_log = trio.Event()  # Set when a replicated partition gets a new log.
         self.rules = ReplicaRules(
             config.integer("replica.lag.time.max.ms"),
             config.text("replica.selector.class") == RACK_AWARE,
@@ -110,57 +111,61 @@ class Replicas:
             flushes=trio.Semaphore(log_dirs.pool.most_flushes),
         )
         self.throttles = Throttles()
-        self._set_rates(config)
+        self._set_throttle_rates(config)
         self.searches = Searches(threads)
 
-    # Finding.
+    # Lookups.
 
     def partition(self, topic: str, index: int) -> Partition:
-        """Raises: ApiError UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER (held elsewhere), KAFKA_STORAGE_ERROR."""
+        """Return a partition, opening it if it was deferred.
+
+        Raises:
+            ApiError: UNKNOWN_TOPIC_OR_PARTITION, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if it has no replica
+                here.
+        """
         try:
             return self._topics[topic][index]
         except KeyError:
-            return self._wake(topic, index)
+            return self._open_deferred(topic, index)
 
     def partition_by_id(self, topic_id: bytes, index: int) -> Partition:
-        """Raises: ApiError UNKNOWN_TOPIC_ID, and as `partition`."""
+        """Like `partition`, but by topic ID. This also raises UNKNOWN_TOPIC_ID."""
         try:
             return self._by_id[topic_id][index]
         except KeyError:
             name = self._image().topic_names.get(topic_id)
             if name is None:
                 raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID) from None
-            return self._wake(name, index)
+            return self._open_deferred(name, index)
 
-    def _wake(self, topic: str, index: int) -> Partition:
-        """The partition, if its log rests. Raises: ApiError as `partition`."""
-        order = self._take_resting(topic, index)
-        if order is not None:
-            self._add(order)
+    def _open_deferred(self, topic: str, index: int) -> Partition:
+        command = self._pop_deferred(topic, index)
+        if command is not None:
+            self._open(command)
         partition = self._topics.get(topic, {}).get(index)
         if partition is None:
-            raise self._absent(topic, index)
+            raise self._not_hosted_error(topic, index)
         return partition
 
     def wake_next(self) -> bool:
-        """Opens one more log that nobody has asked for; False if none rests."""
-        for topic, orders in self._resting.items():
-            order = self._take_resting(topic, next(iter(orders)))
-            assert order is not None
-            self._add(order)
+        """Open one deferred log. Return False if there is none."""
+        for topic, commands in self._deferred.items():
+            command = self._pop_deferred(topic, next(iter(commands)))
+            assert command is not None
+            self._open(command)
             return True
         return False
 
-    def _take_resting(self, topic: str, index: int) -> HoldReplica | None:
-        orders = self._resting.get(topic)
-        if orders is None:
+    def _pop_deferred(self, topic: str, index: int) -> HoldReplica | None:
+        commands = self._deferred.get(topic)
+        if commands is None:
             return None
-        order = orders.pop(index, None)
-        if not orders:
-            del self._resting[topic]
-        return order
+        command = commands.pop(index, None)
+        if not commands:
+            del self._deferred[topic]
+        return command
 
-    def _absent(self, topic: str, index: int) -> ApiError:
+    def _not_hosted_error(self, topic: str, index: int) -> ApiError:
         image = self._image().partition(topic, index)
         if image is None:
             return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no partition {topic}-{index}")
@@ -172,82 +177,84 @@ class Replicas:
             )
         return ApiError(
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
-            f"broker {image.leader} leads {topic}-{index}, it has no replica here",
+            f"this broker has no replica of {topic}-{index}; its leader is broker {image.leader}",
         )
 
     def held_id(self, topic: str) -> bytes | None:
-        """The id of the topic that the partitions held here under that name are of; None if there are none."""
-        failed = (order for order, _ in self._failed.values() if order.topic == topic)
-        held: Iterable[Partition | HoldReplica] = chain(
-            self._topics.get(topic, {}).values(), self._resting.get(topic, {}).values(), failed
+        """Return the topic ID of the local replicas with this topic name, or None if there are none."""
+        failed = (command for command, _ in self._failed.values() if command.topic == topic)
+        hosted: Iterable[Partition | HoldReplica] = chain(
+            self._topics.get(topic, {}).values(), self._deferred.get(topic, {}).values(), failed
         )
-        return next((each.topic_id for each in held), None)
+        return next((each.topic_id for each in hosted), None)
 
     def has_earlier(self, topic: str, topic_id: bytes) -> bool:
-        """Is what is held here of another topic of that name? This broker has not heard of its deletion then."""
+        """Return whether the local replicas belong to an earlier topic of this name, whose deletion this broker has
+        missed.
+        """
         return self.held_id(topic) not in (None, topic_id)
 
     def leader_epoch(self, topic: str, index: int) -> int:
-        """The latest that was ordered for a replica here; -1 if there is none."""
-        held = self._topics.get(topic, {}).get(index)
-        if held is not None:
-            return held.leader_epoch - held.in_doubt  # it takes the same once more
-        resting = self._resting.get(topic, {}).get(index)
-        return -1 if resting is None else resting.partition.leader_epoch
+        """Return the latest leader epoch that a local replica was given, or -1 if there is no such replica."""
+        hosted = self._topics.get(topic, {}).get(index)
+        if hosted is not None:
+            return hosted.leader_epoch - hosted.in_doubt  # A replica in doubt accepts the same epoch again.
+        deferred = self._deferred.get(topic, {}).get(index)
+        return -1 if deferred is None else deferred.partition.leader_epoch
 
     def hear(self, topic: str, partition: PartitionImage) -> None:
         """See `leader_and_isr.apply_metadata`."""
-        held = self._topics.get(topic, {}).get(partition.index)
-        if held is not None:
-            apply_metadata(held, partition)
+        hosted = self._topics.get(topic, {}).get(partition.index)
+        if hosted is not None:
+            apply_metadata(hosted, partition)
 
     def __iter__(self) -> Iterator[Partition]:
         return chain.from_iterable(map(dict.values, self._topics.values()))
 
-    # Following orders.
+    # The controller's commands.
 
     def load(self, image: ClusterImage) -> None:
-        """At the start: find all logs on the disk, then hold what the image says. Raises: StartError."""
+        """Find all logs at startup, and host the replicas that the image assigns here. This may raise StartError."""
         self.logs.load(image)
         self.follow(orders_for(self._broker_id, ClusterImage(), image))
 
-    def follow(self, orders: Orders) -> None:
-        """Carry out what a controller orders. Raises: ApiError STALE_CONTROLLER_EPOCH for a former one's."""
-        if orders.controller_epoch < self._controller_epoch:
+    def follow(self, commands: Orders) -> None:
+        """Execute a controller's commands, or raise STALE_CONTROLLER_EPOCH if they come from a former controller."""
+        if commands.controller_epoch < self._controller_epoch:
             raise ApiError(
                 ErrorCode.STALE_CONTROLLER_EPOCH,
-                f"controller epoch {orders.controller_epoch} is over, {self._controller_epoch} has begun",
+                f"controller epoch {commands.controller_epoch} is older than the current epoch {self._controller_epoch}",
             )
-        self._controller_epoch = orders.controller_epoch
-        ids = {hold.topic: hold.topic_id for hold in orders.hold}
-        for stop in orders.stop:
-            # A deletion names no id, and this broker may have gone on to the next topic of that name by itself.
+        self._controller_epoch = commands.controller_epoch
+        ids = {command.topic: command.topic_id for command in commands.hold}
+        for stop in commands.stop:
+            # A deletion carries no topic ID, and this broker may already host a newer topic of the same name.
             is_replaced = stop.leader_epoch == DURING_DELETE and stop.topic in ids
             if not (is_replaced and self.held_id(stop.topic) == ids[stop.topic]):
                 self._stop(stop)
         for name, topic_id in ids.items():
             if self.has_earlier(name, topic_id):
-                self._stop_earlier(name)
-        for name, config in orders.configs.items():
+                self._stop_earlier_topic(name)
+        for name, config in commands.configs.items():
             self.settings.configure(name, config)
-        for hold in orders.hold:
-            self._hold(hold)
+        for command in commands.hold:
+            self._host(command)
 
-    def _hold(self, order: HoldReplica) -> None:
-        name, index = order.topic, order.partition.index
-        held = self._topics.get(name, {}).get(index)
-        if held is not None:
-            self._become(held, order.partition)
-            self._follow_leader(held)
-            if held.awaits_flush:
+    def _host(self, command: HoldReplica) -> None:
+        name, index = command.topic, command.partition.index
+        hosted = self._topics.get(name, {}).get(index)
+        if hosted is not None:
+            self._apply_state(hosted, command.partition)
+            self._update_fetcher(hosted)
+            if hosted.awaits_flush:
                 self.settings.flush_times_changed.set()
-        elif self._may_rest(order):
-            self._resting.setdefault(name, {})[index] = order
+        elif self._can_defer(command):
+            self._deferred.setdefault(name, {})[index] = command
         else:
-            self._take_resting(name, index)  # what was to be done until now
-            self._add(order)
+            self._pop_deferred(name, index)  # The new command replaces a deferred one.
+            self._open(command)
 
-    def _become(self, partition: Partition, image: PartitionImage) -> None:
+    def _apply_state(self, partition: Partition, image: PartitionImage) -> None:
         apply_leader_and_isr(partition, image)
         if self._keeps_resigned and partition.followers is not None:
             partition.give_up_leading()
@@ -263,34 +270,36 @@ class Replicas:
         """Let the controller's next requests reinstate the leaders that have resigned."""
         self._keeps_resigned = False
 
-    def _may_rest(self, order: HoldReplica) -> bool:
-        """Whether nothing has to be done for a replica before somebody asks for it: its log was there at the start, or it is
-        the only replica of a new partition, of which one topic may have ten thousand.
+    def _can_defer(self, command: HoldReplica) -> bool:
+        """Return whether a replica has nothing to do until its first request.
+
+        This holds for a leader whose log existed at startup, and for the only replica of a new partition, of which one
+        topic may have ten thousand.
         """
-        key, partition = (order.topic, order.partition.index), order.partition
+        key, partition = (command.topic, command.partition.index), command.partition
         if partition.leader != self._broker_id:
             return False
         return key in self._log_dirs.resting or (len(partition.replicas) == 1 and self._log_dirs.is_new(key))
 
-    def _add(self, order: HoldReplica) -> None:
-        name, topic_id, image = order
+    def _open(self, command: HoldReplica) -> None:
+        name, topic_id, image = command
         key = (name, image.index)
         settings = self.settings.of(name)
         try:
-            log = self.logs.open(order, self.settings.of(name))
+            log = self.logs.open(command, self.settings.of(name))
         except OSError as error:
-            before = self._failed.get(key)
-            if before is None:
-                bug = error.__cause__  # what no damage should cause
-                logger.error("the log of %s-%d cannot be opened: %s", *key, error, exc_info=bug)
-            self._failed[key] = order, error
-            # The controller sends all orders again when it hears of a failed log: the same order is no news for it.
-            if before is None or before[0] != order:
-                self._look_at_failed()
+            previous = self._failed.get(key)
+            if previous is None:
+                bug = error.__cause__  # This is set for an exception that no corruption should cause.
+                logger.error("Cannot open the log of %s-%d: %s", *key, error, exc_info=bug)
+            self._failed[key] = command, error
+            # The controller reacts to a failed log by sending all commands again, so reporting a repeated one would loop.
+            if previous is None or previous[0] != command:
+                self._notify_failed_logs()
             return
         if self._failed.pop(key, None) is not None:
-            logger.info("the log of %s-%d is open now", *key)
-            self._look_at_failed()
+            logger.info("Opened the log of %s-%d after an earlier failure", *key)
+            self._notify_failed_logs()
         partition = self.new_partition(
             name,
             topic_id,
@@ -306,7 +315,8 @@ class Replicas:
             self._log_dirs.doubtful.discard(key)
             if len(image.replicas) > 1:
                 logger.warning(
-                    "%s-%d lacks records that it had, or is a copy: others lead what they can", *key
+                    "The log of %s-%d has lost records or is a copy: another replica will lead if possible",
+                    *key,
                 )
                 self.has_doubtful_log.set()
                 image = not_leading(image, self._broker_id)
@@ -316,16 +326,16 @@ class Replicas:
         partitions = self._topics.setdefault(name, {})
         self._by_id[topic_id] = partitions
         partitions[image.index] = partition
-        self._become(partition, image)
+        self._apply_state(partition, image)
         partition.faults.on_failure = partial(self._disk_failed, partition)
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.added(partition)
-        self._follow_leader(partition)
+        self._update_fetcher(partition)
         if partition.awaits_flush or settings.flush_ms != NEVER:
             self.settings.flush_times_changed.set()
 
-    def _look_at_failed(self) -> None:
-        """There is a log that cannot be used, or can be again."""
+    def _notify_failed_logs(self) -> None:
+        """Report that a log has become unusable, or usable again."""
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.look_again()
 
@@ -333,31 +343,31 @@ class Replicas:
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.failed(partition, error)
 
-    def log_ends(self, places: Iterable[TopicPartition]) -> dict[TopicPartition, tuple[int, int]]:
-        """The leader epoch of the last record, and the end offset, of those of these logs that can be opened."""
-        found = {}
-        for place in places:
+    def log_ends(self, keys: Iterable[TopicPartition]) -> dict[TopicPartition, tuple[int, int]]:
+        """Return the last record's leader epoch and the log end offset of each of these logs that can be opened."""
+        ends = {}
+        for key in keys:
             with suppress(ApiError):
-                found[place] = self.partition(*place).last_record
-        return found
+                ends[key] = self.partition(*key).last_record
+        return ends
 
     def answer_for_disk(self, topic: str, index: int) -> ErrorCode | None:
-        """See `FailedLogDirs.answer`."""
+        """See `FailedLogDirs.leader_and_isr_error`."""
         partition = self._topics.get(topic, {}).get(index)
         if self.failed_log_dirs is None or (partition is None and (topic, index) not in self._failed):
             return None
         return self.failed_log_dirs.answer((topic, index), partition)
 
     def offline(self) -> list[TopicPartition]:
-        """Replicas here that are in sync beside others, and cannot be any more since their disks fail."""
+        """Return the local replicas that have to leave their ISRs because of a disk failure."""
         unopened = [
             key
-            for key, (order, _) in self._failed.items()
-            if self._broker_id in order.partition.isr and len(order.partition.isr) > 1
+            for key, (command, _) in self._failed.items()
+            if self._broker_id in command.partition.isr and len(command.partition.isr) > 1
         ]
         return unopened if self.failed_log_dirs is None else [*unopened, *self.failed_log_dirs.offline]
 
-    def _follow_leader(self, partition: Partition) -> None:
+    def _update_fetcher(self, partition: Partition) -> None:
         if self.fetchers is not None:
             self.fetchers.update(partition)
 
@@ -367,118 +377,122 @@ class Replicas:
 
     @contextmanager
     def making_logs(self, topic: TopicImage, partitions: Iterable[PartitionImage]) -> Iterator[None]:
-        """Have logs for partitions that are about to be created, so that a full disk refuses them before anybody knows them,
-        unless others can lead them.
+        """Create the logs for partitions that are about to be created.
 
-        What is no partition of this broker's at the end goes again. Raises: ApiError KAFKA_STORAGE_ERROR.
+        A full disk then rejects the creation with KAFKA_STORAGE_ERROR before the partitions become visible, unless
+        other brokers can lead them. On exit, the logs that have not become replicas of this broker are deleted.
         """
         settings = self.settings.resolve(topic.config)
-        mine = {each.index: each.isr for each in partitions if self._broker_id in each.replicas}
+        local_isrs = {each.index: each.isr for each in partitions if self._broker_id in each.replicas}
         try:
             try:
-                self.logs.make(topic.name, topic.topic_id, mine, settings)
+                self.logs.make(topic.name, topic.topic_id, local_isrs, settings)
             except ApiError as error:
-                if (self._broker_id,) in mine.values():
-                    logger.error("topic %s is refused: %s", topic.name, error.message)
+                if (self._broker_id,) in local_isrs.values():
+                    logger.error("Cannot create topic %s: %s", topic.name, error.message)
                     raise
             yield
         finally:
-            held, resting = self._topics.get(topic.name, {}), self._resting.get(topic.name, {})
-            for index in mine:
-                if not (index in held or index in resting or (topic.name, index) in self._failed):
+            hosted, deferred = self._topics.get(topic.name, {}), self._deferred.get(topic.name, {})
+            for index in local_isrs:
+                if not (index in hosted or index in deferred or (topic.name, index) in self._failed):
                     self.logs.delete(topic.name, index)
 
     async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
-        """Of a topic whose deletion has begun: a few at a time, before all that is left follows from an image without it."""
+        """Delete the logs of a topic in small batches, so that the image without the topic has little left to do."""
         for at, index in enumerate(indexes):
-            if at % DELETED_AT_ONCE == 0:  # before the first, too: there may be many topics
+            # Yield before the first batch too, because there may be many topics.
+            if at % DELETED_AT_ONCE == 0:
                 await trio.lowlevel.checkpoint()
             self._stop(StopReplica(topic, index, DURING_DELETE, deletes=True))
 
     async def sync_names(self) -> None:
-        """Returns when deleted logs stay so through a power cut. Raises: OSError."""
+        """Make the deletion of logs durable across a power cut, or raise OSError."""
         await self._threads.run(self._log_dirs.sync_names)
 
     def retry_failed(self) -> bool:
-        """Try once more to open the logs that could not be opened; whether all of them are open now."""
-        for order, _ in list(self._failed.values()):
-            self._add(order)
+        """Try again to open the failed logs, and return whether all of them are open now."""
+        for command, _ in list(self._failed.values()):
+            self._open(command)
         return not self._failed
 
     def open_anew(self, partition: Partition) -> None:
-        """Recover the log of a follower that has failed in the middle of a cut, as a start would."""
+        """Recover the log of a follower whose truncation failed halfway, as a startup would."""
         name, index, error = partition.topic, partition.index, partition.log.failure
         if error is None or partition.closed or partition.is_leader:
             return
-        self._take_out(name, index)
+        self._remove(name, index)
         self._log_dirs.close_failed((name, index), error)
         state = PartitionImage(
             index, partition.leader, partition.leader_epoch, partition.isr, partition.replicas
         )
-        self._add(HoldReplica(name, partition.topic_id, state))
+        self._open(HoldReplica(name, partition.topic_id, state))
 
     def disk_is_back(self) -> None:
-        """Logs can be used again that could not be."""
+        """Retry the failed logs and notify the controller, after a disk has become usable again."""
         self.retry_failed()
-        self._look_at_failed()
+        self._notify_failed_logs()
 
-    def _stop(self, order: StopReplica) -> None:
-        """Take the partition out of the broker and, if it is to go, its log off the disk."""
-        failed = self._failed.pop((order.topic, order.index), None)
-        resting = self._take_resting(order.topic, order.index)
-        partition = self._take_out(order.topic, order.index)
-        stopped = self._log_dirs.get(order.topic, order.index)  # by an earlier order, which left the log
-        if order.deletes and (partition, failed, resting, stopped) != (None, None, None, None):
-            self.logs.delete(order.topic, order.index)
-        is_held = order.topic in self._topics or order.topic in self._resting
-        if not is_held and not any(topic == order.topic for topic, _ in self._failed):
-            self.settings.forget(order.topic)
+    def _stop(self, command: StopReplica) -> None:
+        """Stop hosting a replica, and delete its log if the command says so."""
+        failed = self._failed.pop((command.topic, command.index), None)
+        deferred = self._pop_deferred(command.topic, command.index)
+        partition = self._remove(command.topic, command.index)
+        # An earlier command may have stopped the replica and kept its log.
+        stopped = self._log_dirs.get(command.topic, command.index)
+        if command.deletes and (partition, failed, deferred, stopped) != (None, None, None, None):
+            self.logs.delete(command.topic, command.index)
+        is_hosted = command.topic in self._topics or command.topic in self._deferred
+        if not is_hosted and not any(topic == command.topic for topic, _ in self._failed):
+            self.settings.forget(command.topic)
 
-    def _take_out(self, topic: str, index: int) -> Partition | None:
-        """Closes the partition, if it is awake."""
+    def _remove(self, topic: str, index: int) -> Partition | None:
+        """Close and unregister a partition if it is open."""
         partitions = self._topics.get(topic, {})
         partition = partitions.pop(index, None)
         if partition is not None:
             partition.close()
-            self._follow_leader(partition)
+            self._update_fetcher(partition)
             if not partitions:
                 del self._topics[topic]
                 del self._by_id[partition.topic_id]
         return partition
 
-    def _stop_earlier(self, name: str) -> None:
-        """Nobody has said that its logs are to be deleted: they are set aside when the new topic needs their place."""
-        indexes = {*self._topics.get(name, {}), *self._resting.get(name, {})}
+    def _stop_earlier_topic(self, name: str) -> None:
+        """Stop the replicas of an earlier topic of this name, but keep their logs, since no command has deleted them.
+
+        They are marked as stray when the new topic needs their directories.
+        """
+        indexes = {*self._topics.get(name, {}), *self._deferred.get(name, {})}
         indexes |= {index for topic, index in self._failed if topic == name}
         for index in indexes:
             self._stop(StopReplica(name, index, DURING_DELETE, deletes=False))
 
     def reconfigure(self, config: BrokerConfig) -> None:
-        """The broker's settings are others."""
-        self._set_rates(config)
+        """Apply a change of the broker's configuration."""
+        self._set_throttle_rates(config)
         self.settings.reconfigure(config)
 
-    def _set_rates(self, config: BrokerConfig) -> None:
+    def _set_throttle_rates(self, config: BrokerConfig) -> None:
         rate = config.integer
         self.throttles.sending.rate = rate("leader.replication.throttled.rate")
         self.throttles.fetching.rate = rate("follower.replication.throttled.rate")
         self.throttles.moving.rate = rate("replica.alter.log.dirs.io.max.bytes.per.second")
 
-    # At the end, and from outside.
+    # Checkpoints and shutdown.
 
     def high_watermarks(self) -> dict[tuple[str, int], int]:
-        """Of all partitions, for the checkpoints."""
         return {(partition.topic, partition.index): partition.high_watermark for partition in self}
 
     def close(self, broker_epoch: int = -1) -> bool:
-        """At the end: wake who waits, flush all, note producers and high watermarks, mark the directories as left cleanly.
+        """Close all partitions, flush their logs, checkpoint producers and high watermarks, and mark a clean shutdown.
 
-        False if some log could not be flushed: then the next start recovers it.
+        Return False if a log could not be flushed. The next startup then recovers it.
         """
         for partition in self:
             partition.close()
         run_all = partial(run_side_by_side, self._threads.for_each)
         failures = self._log_dirs.close(broker_epoch, self.high_watermarks(), run_all)
         for failure in failures:
-            logger.error("a log could not be closed cleanly: %s", failure)
+            logger.error("Cannot close a log cleanly: %s", failure)
         return not failures

@@ -1,19 +1,19 @@
-"""A leader that nobody tells that it is one no longer.
+"""Detecting that this broker may have been replaced as a leader. partitions/roles.py defines the roles and "in doubt".
 
-Theory of operation. When a broker's session with ZooKeeper ends, others are elected to lead what it led. It is told so by
-the controller, if that reaches it, and by ZooKeeper, as soon as it has a connection again. One that is cut off from all
-hears nothing. So it is in doubt as soon as its session may be over, by the timeout that the server has granted: from then on
-it acknowledges only what is committed (roles.py), and whoever was elected has that too.
+When a broker's ZooKeeper session expires, other replicas are elected to lead its partitions. The broker learns this
+from the controller, or from ZooKeeper when it reconnects. An isolated broker learns nothing, so it follows these rules:
 
-It leads on for as long as it takes while its followers fetch, for whoever follows it follows nobody else. A cluster outlives
-the loss of all of ZooKeeper so. When somebody who may have been elected fetches no longer, it stands down: it sends its
-clients away, who may find the one that leads now. It serves its followers on, and when all are there again it leads on.
+1. Its leaders are in doubt as soon as the session may have expired, going by the timeout that the server granted. From
+   then on they acknowledge only committed records, which any newly elected leader has too.
+2. A leader in doubt keeps leading for as long as its followers fetch, because a replica that follows it follows no
+   other leader. This is how a cluster survives the loss of all of ZooKeeper.
+3. When an electable follower stops fetching, the leader is suspended: it rejects clients so that they can find the new
+   leader. It still serves followers, and it resumes when all of them fetch again.
+4. If the session turns out to have survived, no other leader was elected, and the doubt ends.
+5. After an expiry, the doubt ends for each partition when a controller that knows the new session names the leader. If
+   no other leader was elected, the leader epoch stays the same and clients notice nothing.
 
-The doubt ends when the session turns out to have lasted, since nobody was elected then. After a session that was lost it
-ends when a controller that knows of the next one says who leads: for each partition on its own, and in the same leader epoch
-if nobody else was elected, so that clients notice nothing.
-
-Kafka's brokers go on in all these cases, and acknowledge records that get lost.
+Kafka's brokers keep leading in all of these cases, and acknowledge records that are then lost.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-LOOKS_EACH_S = 1.0
+CHECK_INTERVAL_S = 1.0
 
 
 class DeposedLeader:
-    """partitions: all that this broker holds and that are awake. silence_ms: a follower that lives fetches more often."""
+    """Applies these rules to the broker's open partitions. A live follower fetches more often than `follower_timeout_ms`."""
 
     def __init__(
         self, store: Store, partitions: Callable[[], Iterable[Partition]], clock: Clock, silence_ms: int
@@ -44,67 +44,74 @@ class DeposedLeader:
         self._store = store
         self._partitions = partitions
         self._clock = clock
-        self._silence_ms = silence_ms
-        self._news = trio.Event()
-        self._was_lost = False  # a session, and not all partitions have been heard of since
-        self._left: set[Partition] = set()  # by a follower, at the last look
+        self._follower_timeout_ms = silence_ms
+        self._state_change = trio.Event()
+        self._has_expired = False  # A session has expired, and some partitions may still be in doubt.
+        self._silent: set[Partition] = set()  # The partitions that had a silent follower at the last check.
         store.listen(self._state_changed)
 
     def _state_changed(self, state: KeeperState) -> None:
         if state is KeeperState.EXPIRED:
-            self._was_lost = True
-            self._doubt_all()
-        self._news.set()
+            self._has_expired = True
+            self._put_all_in_doubt()
+        self._state_change.set()
 
-    def _led(self) -> Iterable[Partition]:
-        """Those that others could lead."""
+    def _replicated_leaders(self) -> Iterable[Partition]:
+        """Return the partitions that this broker leads and that another broker could lead."""
         return [each for each in self._partitions() if each.followers is not None]
 
-    def _doubt_all(self) -> None:
-        """Followers whose fetches may wait for long are to ask again soon, so that it shows who is there."""
-        for partition in self._led():
+    def _put_all_in_doubt(self) -> None:
+        """Put all leaders in doubt, and complete the waiting follower fetches, so that live followers show up soon."""
+        for partition in self._replicated_leaders():
             partition.in_doubt = True
             for waiter in tuple(partition.waiters.fetches[READ_ALL]):
                 waiter.wake()
 
     async def run(self) -> None:
-        """Until cancelled."""
         while True:
-            self._news = trio.Event()
+            self._state_change = trio.Event()
             connected = self._store.state is KeeperState.SYNC_CONNECTED
-            if connected and not self._was_lost:
-                for partition in self._led():
+            if connected and not self._has_expired:
+                for partition in self._replicated_leaders():
                     if partition.in_doubt:
                         partition.trust()
-                self._left.clear()
-                await self._news.wait()
+                self._silent.clear()
+                await self._state_change.wait()
                 continue
             if not connected:
                 with trio.move_on_at(self._store.lives_until):
-                    await self._news.wait()
-            if not self._news.is_set():
-                self._look(connected)
-                with trio.move_on_after(LOOKS_EACH_S):
-                    await self._news.wait()
+                    await self._state_change.wait()
+            if not self._state_change.is_set():
+                self._check(connected)
+                with trio.move_on_after(CHECK_INTERVAL_S):
+                    await self._state_change.wait()
 
-    def _look(self, connected: bool) -> None:
-        """connected: by a new session, so that partitions are heard of one after the other."""
+    def _check(self, connected: bool) -> None:
+        """Suspend and resume leaders. `connected` means that a new session exists, so rule 5 is ending the doubts."""
         if not connected:
-            self._doubt_all()  # also what was opened since
-        in_doubt = [each for each in self._led() if each.in_doubt]
+            self._put_all_in_doubt()  # This includes partitions that were opened since the last check.
+        in_doubt = [each for each in self._replicated_leaders() if each.in_doubt]
         if connected and not in_doubt:
-            self._was_lost = False
-        since_ms = self._clock.monotonic_ms() - self._silence_ms
-        left = {each for each in in_doubt if each.followers is not None and each.followers.is_left(since_ms)}
-        # It may have been this process that stood still: then they are heard by the next look.
-        lost = [each for each in in_doubt if each in left and each in self._left and each.is_leader]
-        found = [each for each in in_doubt if each.role is Role.SUSPENDED and each not in left]
-        self._left = left
-        for partition in lost:
+            self._has_expired = False
+        since_ms = self._clock.monotonic_ms() - self._follower_timeout_ms
+        silent = {
+            each for each in in_doubt if each.followers is not None and each.followers.is_left(since_ms)
+        }
+        # Suspending takes two checks in a row. If this process was paused, the followers have fetched by the second one.
+        to_suspend = [each for each in in_doubt if each in silent and each in self._silent and each.is_leader]
+        to_resume = [each for each in in_doubt if each.role is Role.SUSPENDED and each not in silent]
+        self._silent = silent
+        for partition in to_suspend:
             partition.stand_down()
-        for partition in found:
+        for partition in to_resume:
             partition.lead_on()
-        if lost:
-            logger.warning("others may lead %d partitions now: this broker sends clients away", len(lost))
-        if found:
-            logger.info("%d partitions are led on: their followers are there again", len(found))
+        if to_suspend:
+            logger.warning(
+                "Suspending leadership of %d partitions because others may lead them: the ZooKeeper session may have"
+                " expired, and followers have stopped fetching",
+                len(to_suspend),
+            )
+        if to_resume:
+            logger.info(
+                "Resuming leadership of %d partitions: their followers are fetching again", len(to_resume)
+            )

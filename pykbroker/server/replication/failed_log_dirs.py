@@ -1,19 +1,21 @@
-"""Logs that cannot be written or read now: others lead in their place, until the disk is well again.
+"""Taking replicas offline while their disk fails or is full, and bringing them back when it recovers.
 
-Theory of operation. A write that fails says that a disk is full, or fails. A full one fails for all logs of its directory,
-any other error counts for its own log alone. A read that fails counts as much: followers who get nothing would leave the ISR
-one by one, until their leader is alone and takes no more writes.
+A full disk affects all logs in its log directory. Any other error affects only its own log. A failed read counts like a
+failed write, because followers that get no data would leave the ISR one by one until the leader is alone and rejects
+writes.
 
-This broker then stops following with these logs, since a follower that asks for nothing new would count as in sync, and
-tells the controller as Kafka's brokers do it: a znode below /log_dir_event_notification. The controller sends it all its
-orders once more, and gets KAFKA_STORAGE_ERROR for each replica that is concerned. Thereupon others lead, and the ISR goes on
-without it.
+1. The broker stops fetching for the affected replicas, because a follower that keeps fetching an idle partition would
+   count as in sync.
+2. It notifies the controller as Kafka's brokers do, with a znode below /log_dir_event_notification.
+3. The controller sends LeaderAndIsr for all replicas, and gets KAFKA_STORAGE_ERROR for the affected ones. It then
+   elects other leaders and removes those replicas from their ISRs.
+4. Every few seconds the broker repeats the failed reads and writes a probe file. When that succeeds, it uses the logs
+   again and notifies the controller a second time, because only then does Kafka's controller consider them online.
 
-Where nobody else is in sync, nothing changes: what is there can be read, and a write succeeds once there is room, or when
-another replica has come into the ISR, which the controller is told like the first time. Every few seconds what could not be
-read is read again, and something is written to the directory. When that succeeds the logs are used again, and the controller
-is told once more: Kafka's forgets only then that they were offline. (Kafka: ReplicaManager.handleLogDirFailure, which needs
-a restart to come back)
+A replica that is the only ISR member stays the leader. Its data can be read, and writes succeed once there is free
+space. If another replica joins the ISR first, the controller is notified as in step 2.
+
+Kafka counterpart: ReplicaManager.handleLogDirFailure, which needs a restart to recover.
 """
 
 from __future__ import annotations
@@ -35,18 +37,22 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-FULL = (errno.ENOSPC, errno.EDQUOT, errno.EROFS)
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS)
 PROBE = "pykbroker.probe"
 PROBE_BYTES = 4 * 1024 * 1024
-READ_BYTES = 1024 * 1024
-FIRST_PROBE_S, LAST_PROBE_S = 5.0, 300.0
-RELAPSE_S = 60.0  # a disk that fails again within this time is tried less often
+PROBE_READ_BYTES = 1024 * 1024
+MIN_PROBE_INTERVAL_S, MAX_PROBE_INTERVAL_S = 5.0, 300.0
+RELAPSE_WINDOW_S = 60.0  # A disk that fails again within this time is probed less often.
 RETRY_S = 0.5
 
 
 class FailedLogDirs:
-    """partitions: all that this broker holds and that are awake. follow: has a partition followed, or not any more.
-    open_anew: see `Replicas.open_anew`.
+    """Tracks the offline replicas of this broker.
+
+    Args:
+        partitions: Returns the open partitions.
+        update_fetcher: Starts or stops fetching for a partition.
+        reopen: See `ReplicaManager.reopen`.
     """
 
     def __init__(
@@ -54,102 +60,112 @@ class FailedLogDirs:
         store: Store,
         broker_id: int,
         partitions: Callable[[], Iterable[Partition]],
-        follow: Callable[[Partition], object],
+        update_fetcher: Callable[[Partition], object],
         files: Files,
         threads: Threads,
-        open_anew: Callable[[Partition], object] = lambda _: None,
+        reopen: Callable[[Partition], object] = lambda _: None,
     ) -> None:
-        self._open_anew = open_anew
+        self._reopen = reopen
         self._store = store
         self._broker_id = broker_id
         self._partitions = partitions
-        self._follow = follow
+        self._update_fetcher = update_fetcher
         self._files = files
         self._threads = threads
-        self._full: set[str] = set()  # directories
-        # Of these the controller has to hear once more. Kafka's stops replicas that are offline, so none may be left here.
-        self._failing: set[str] = set()
-        self._told: set[tuple[str, int]] = set()  # partitions that the controller takes for offline
-        self._news = trio.Event()
-        self._pause_s = FIRST_PROBE_S
-        self._recovered_at = -LAST_PROBE_S
+        self._full_dirs: set[str] = set()
+        # The directories whose recovery has to be reported. Kafka's controller stops offline replicas, so no partition
+        # may be left here to show the failure.
+        self._failed_dirs: set[str] = set()
+        self._reported_offline: set[tuple[str, int]] = (
+            set()
+        )  # The partitions that the controller considers offline.
+        self._changed = trio.Event()
+        self._probe_interval_s = MIN_PROBE_INTERVAL_S
+        self._recovered_at = -MAX_PROBE_INTERVAL_S
 
     def failed(self, partition: Partition, error: OSError) -> None:
-        """A write to its log has, or a read."""
-        if partition.is_offline and self._is_to_leave(partition):
-            self._news.set()  # others have come into the ISR since it was told
-        is_held = isinstance(error, BlockingIOError)  # by another program, for a moment: the disk is well
-        if is_held or partition.is_offline or partition.replicas == (self._broker_id,):
+        """Handle a failed write or read of a partition's log."""
+        if partition.is_offline and self._must_leave_isr(partition):
+            self._changed.set()  # Other replicas have joined the ISR since the last notification.
+        # Another program has briefly locked the file. The disk is fine.
+        is_locked = isinstance(error, BlockingIOError)
+        if is_locked or partition.is_offline or partition.replicas == (self._broker_id,):
             return
-        if not (self._full or self._curable()):  # the first log that fails now: others may follow one by one
-            relapsed = trio.current_time() - self._recovered_at < RELAPSE_S
-            self._pause_s = min(2 * self._pause_s, LAST_PROBE_S) if relapsed else FIRST_PROBE_S
+        if not (self._full_dirs or self._recoverable()):  # This is the first failure of possibly many.
+            relapsed = trio.current_time() - self._recovered_at < RELAPSE_WINDOW_S
+            self._probe_interval_s = (
+                min(2 * self._probe_interval_s, MAX_PROBE_INTERVAL_S) if relapsed else MIN_PROBE_INTERVAL_S
+            )
         directory = directory_of(partition)
-        self._failing.add(directory)
-        if error.errno in FULL:
-            self._full.add(directory)
+        self._failed_dirs.add(directory)
+        if error.errno in DISK_FULL_ERRNOS:
+            self._full_dirs.add(directory)
             logger.error(
-                "%s takes no more writes: other brokers lead, where they can, until it does", directory
+                "Log directory %s rejects writes: other brokers take over its partitions where possible",
+                directory,
             )
         for each in self._partitions():
-            if each is partition or (error.errno in FULL and directory_of(each) == directory):
+            if each is partition or (error.errno in DISK_FULL_ERRNOS and directory_of(each) == directory):
                 self._set_offline(each, True)
-        self._news.set()
+        self._changed.set()
 
     def look_again(self) -> None:
-        """There is a log that cannot be used, or can be again. The order for it is answered accordingly."""
-        self._news.set()
+        """Notify the controller that a log has become unusable or usable. Its LeaderAndIsr request finds out which."""
+        self._changed.set()
 
     def added(self, partition: Partition) -> None:
-        """One more is awake."""
-        if directory_of(partition) in self._full and partition.replicas != (self._broker_id,):
+        """Take a newly opened partition offline if its directory is full."""
+        if directory_of(partition) in self._full_dirs and partition.replicas != (self._broker_id,):
             self._set_offline(partition, True)
 
     def _set_offline(self, partition: Partition, is_offline: bool) -> None:
         partition.is_offline = is_offline
-        self._follow(partition)
+        self._update_fetcher(partition)
 
     @property
     def offline(self) -> list[tuple[str, int]]:
-        """Replicas without which the others are to go on."""
-        return [(each.topic, each.index) for each in self._partitions() if self._is_to_leave(each)]
+        """The replicas that have to leave their ISRs."""
+        return [(each.topic, each.index) for each in self._partitions() if self._must_leave_isr(each)]
 
-    def _is_to_leave(self, partition: Partition) -> bool:
-        """A follower may have come into the ISR just now, and not know it."""
+    def _must_leave_isr(self, partition: Partition) -> bool:
+        """Return whether a replica is offline and not the only ISR member. A follower may be a member without knowing
+        it yet.
+        """
         return partition.is_offline and partition.isr != (self._broker_id,)
 
     def answer(self, key: tuple[str, int], partition: Partition | None) -> ErrorCode | None:
-        """What the controller is told of a replica that it orders something of; None: nothing beside what it says itself.
-        partition: None if its log cannot be opened.
+        """Return the error code for a replica in a LeaderAndIsr response, or None to leave it unchanged.
+
+        `partition` is None if the log cannot be opened.
         """
-        if partition is None or self._is_to_leave(partition):
-            self._told.add(key)
+        if partition is None or self._must_leave_isr(partition):
+            self._reported_offline.add(key)
             if partition is not None:
-                # Kafka's controller gives it no order before it is online again: the metadata tell it who leads next.
+                # Kafka's controller sends no LeaderAndIsr to an offline replica, so only the metadata shows the next
+                # leader.
                 partition.in_doubt |= partition.is_leader
             return ErrorCode.KAFKA_STORAGE_ERROR
-        if key in self._told and not partition.is_offline:
-            self._told.discard(key)
+        if key in self._reported_offline and not partition.is_offline:
+            self._reported_offline.discard(key)
             return ErrorCode.NONE
         return None
 
     async def run(self) -> None:
-        """Until cancelled."""
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
-            await self._tell()
-            await trio.sleep(RETRY_S)  # clients write on, and the controller may have nobody else
-            while waiting := {directory_of(each) for each in self._curable()} | self._failing:
-                with trio.move_on_after(self._pause_s):
-                    await self._news.wait()
+            await self._changed.wait()
+            self._changed = trio.Event()
+            await self._notify_controller()
+            await trio.sleep(RETRY_S)  # Clients keep writing, and the controller may have no other leader.
+            while waiting := {directory_of(each) for each in self._recoverable()} | self._failed_dirs:
+                with trio.move_on_after(self._probe_interval_s):
+                    await self._changed.wait()
                     break
                 if await self._probe(waiting):
                     self._recovered_at = trio.current_time()
-                    await self._tell()
+                    await self._notify_controller()
 
-    def _curable(self) -> list[Partition]:
-        """Offline, with a log that can go on: one whose fsync has failed is opened by the next start."""
+    def _recoverable(self) -> list[Partition]:
+        """Return the offline partitions that can recover without a restart. A log whose fsync failed cannot."""
         offline = (each for each in self._partitions() if each.is_offline)
         return [
             each
@@ -157,7 +173,7 @@ class FailedLogDirs:
             if each.log.failure is None or (each.log.is_half_cut and not each.is_leader)
         ]
 
-    async def _tell(self) -> None:
+    async def _notify_controller(self) -> None:
         while True:
             try:
                 await self._store.create(
@@ -167,56 +183,60 @@ class FailedLogDirs:
                 )
                 return
             except SessionExpired:
-                return  # whoever registers anew is told everything, and answers
+                # After the next registration, the controller sends LeaderAndIsr for all replicas anyway.
+                return
             except ZkError as error:
-                logger.warning("the controller cannot be told of a failed disk now: %s", error)
+                logger.warning("Cannot notify the controller of a log directory failure; retrying: %s", error)
                 await trio.sleep(RETRY_S)
 
     async def _probe(self, directories: Iterable[str]) -> bool:
-        """Whether logs of some are used again."""
-        found = False
+        """Bring the recovered directories back online, and return whether there were any."""
+        has_recovered = False
         for directory in directories:
-            here = [each for each in self._curable() if directory_of(each) == directory]
-            readable = [each for each in here if await self._is_readable(each)]
-            if here and not readable and directory not in self._full:
+            offline = [each for each in self._recoverable() if directory_of(each) == directory]
+            readable = [each for each in offline if await self._is_readable(each)]
+            if offline and not readable and directory not in self._full_dirs:
                 continue
-            if not await self._threads.run(takes_writes, self._files, directory):
+            if not await self._threads.run(is_writable, self._files, directory):
                 continue
-            found = True
-            self._failing.discard(directory)
-            if directory in self._full:
-                self._full.discard(directory)
-                logger.warning("%s takes writes again", directory)
+            has_recovered = True
+            self._failed_dirs.discard(directory)
+            if directory in self._full_dirs:
+                self._full_dirs.discard(directory)
+                logger.warning("Log directory %s accepts writes again", directory)
             for each in readable:
                 if each.log.failure is None:
                     self._set_offline(each, False)
                 else:
-                    self._open_anew(each)
-        return found
+                    self._reopen(each)
+        return has_recovered
 
     async def _is_readable(self, partition: Partition) -> bool:
-        """Whether the disk gives now what it has refused, if it has."""
+        """Repeat the partition's failed read, if any, and return whether it succeeds now."""
         offset = partition.faults.unreadable_from
         if offset is not None:
             try:
-                records = partition.log.read_or_point(offset, READ_BYTES, partition.log_end_offset, at_once=0)
+                records = partition.log.read_or_point(
+                    offset, PROBE_READ_BYTES, partition.log_end_offset, at_once=0
+                )
                 await self._threads.run(bytes, records)
             except OSError:
                 return False
             except ApiError:
-                pass  # these records are not in the log any more
+                pass  # The records are no longer in the log.
             partition.faults.unreadable_from = None
-            logger.warning("%s-%d can be read again", partition.topic, partition.index)
+            logger.warning("Reads from %s succeed again", partition)
         return True
 
 
 def directory_of(partition: Partition) -> str:
-    """The log directory that its log is in."""
     return partition.log.path.rpartition("/")[0]
 
 
-def takes_writes(files: Files, directory: str) -> bool:
-    """In a worker thread."""
+def is_writable(files: Files, directory: str) -> bool:
+    """Write, flush and delete a probe file, and return whether that succeeded. This blocks, so it runs in a worker
+    thread.
+    """
     path = f"{directory}/{PROBE}"
     try:
         try:

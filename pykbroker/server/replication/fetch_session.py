@@ -1,4 +1,4 @@
-"""What a follower asks its leader for, and what both know of it from the last request (KIP-227)."""
+"""The follower's side of an incremental fetch session (KIP-227). Kafka counterpart: FetchSessionHandler."""
 
 from __future__ import annotations
 
@@ -16,14 +16,19 @@ from wire.messages.fetch import (
 
 NO_SESSION = 0
 
-FetchPosition = tuple[int, int, int, int]  # leader epoch, offset, last fetched epoch, log start offset
+# The leader epoch, fetch offset, last fetched epoch and log start offset.
+FetchPosition = tuple[int, int, int, int]
 NEVER_FETCHED: FetchPosition = (-1, -1, -1, -1)
 
 
 class FetchRules(NamedTuple):
-    """replica.fetch.wait.max.ms, replica.fetch.min.bytes, replica.fetch.response.max.bytes, replica.fetch.max.bytes,
-    replica.fetch.backoff.ms. idle_wait_ms: in place of the first when the last request has found nothing: each look at
-    thousands of partitions costs both sides some milliseconds.
+    """The `replica.fetch.*` settings.
+
+    Attributes:
+        max_bytes: `replica.fetch.response.max.bytes`.
+        partition_max_bytes: `replica.fetch.max.bytes`.
+        idle_wait_ms: Replaces `wait_ms` after an empty response, because each scan of thousands of partitions costs
+            both brokers a few milliseconds.
     """
 
     wait_ms: int = 500
@@ -35,27 +40,29 @@ class FetchRules(NamedTuple):
 
 
 class FetchedSession:
-    """What the leader knows of our fetches: only what has changed since is sent."""
+    """Remembers the fetch positions that the leader knows, so that a request carries only the changes."""
 
     def __init__(self) -> None:
         self.id, self.epoch = NO_SESSION, 0
-        self._told: dict[TopicIdPartition, FetchPosition] = {}
+        self._sent: dict[TopicIdPartition, FetchPosition] = {}
 
     def begin_anew(self) -> None:
-        """Nobody knows what the leader has made of the last request. The next one ends the session and begins another."""
+        """Make the next request replace the session, because the leader may or may not have processed the last one."""
         self.epoch = 0
 
     def request(
         self,
-        wanted: dict[TopicIdPartition, FetchPosition],
+        positions: dict[TopicIdPartition, FetchPosition],
         rules: FetchRules,
         wait_ms: int,
         replica: ReplicaState,
     ) -> FetchRequest:
         full = self.epoch == 0
-        news = {key: asked for key, asked in wanted.items() if full or self._told.get(key) != asked}
-        gone = [] if full else [key for key in self._told if key not in wanted]
-        self._told = dict(wanted)
+        changed = {
+            key: position for key, position in positions.items() if full or self._sent.get(key) != position
+        }
+        removed = [] if full else [key for key in self._sent if key not in positions]
+        self._sent = dict(positions)
         return FetchRequest(
             replica_state=replica,
             max_wait_ms=wait_ms,
@@ -77,15 +84,15 @@ class FetchedSession:
                         )
                     ],
                 )
-                for (topic_id, index), (leader_epoch, offset, last_epoch, start) in news.items()
+                for (topic_id, index), (leader_epoch, offset, last_epoch, start) in changed.items()
             ],
             forgotten_topics_data=[
-                ForgottenTopic(topic_id=topic_id, partitions=[index]) for topic_id, index in gone
+                ForgottenTopic(topic_id=topic_id, partitions=[index]) for topic_id, index in removed
             ],
         )
 
     def answered(self, response: FetchResponse) -> bool:
-        """False if the answer only says that the session is over."""
+        """Advance the session. Return False if the response only reports that the session has ended."""
         if response.error_code:
             self.__init__()  # type: ignore[misc]
             return False

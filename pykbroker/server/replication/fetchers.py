@@ -1,4 +1,4 @@
-"""Whom this broker follows: one task for each broker that leads partitions of which this one has replicas."""
+"""The fetcher tasks of a broker, one for each leader that it follows. Kafka counterpart: ReplicaFetcherManager."""
 
 from __future__ import annotations
 
@@ -11,46 +11,46 @@ from pykbroker.server.replication.fetcher import Fetcher
 
 
 class Fetchers:
-    """All of them; a task is there as long as it has partitions. Whoever is not known yet is followed once it is.
+    """Runs a fetcher for as long as it has partitions.
 
-    make: the fetcher for a leader, by its broker id; None while its address is not known.
+    `create_fetcher` takes a leader's broker ID. It returns None while that broker's address is unknown, and `reconnect`
+    starts the fetcher later.
     """
 
-    def __init__(self, make: Callable[[int], Fetcher | None]) -> None:
-        self._make = make
+    def __init__(self, create_fetcher: Callable[[int], Fetcher | None]) -> None:
+        self._create_fetcher = create_fetcher
         self._nursery: trio.Nursery | None = None
         self._by_leader: dict[int, tuple[Fetcher, trio.CancelScope]] = {}
-        self._of: dict[Partition, int] = {}
+        self._leader_of: dict[Partition, int] = {}
 
     def start(self, nursery: trio.Nursery) -> None:
-        """Fetchers run in this nursery."""
         self._nursery = nursery
 
     def stop(self) -> None:
-        """This broker is about to leave: nobody may take it for a replica that keeps up."""
+        """Stop all fetchers before a shutdown, so that no leader takes this broker for a follower that keeps up."""
         self._nursery = None
         for _, scope in self._by_leader.values():
             scope.cancel()
         self._by_leader.clear()
 
     def update(self, partition: Partition) -> None:
-        """The partition has another leader, epoch or place: follow whom it has to."""
-        stands_still = partition.closed or partition.is_leader or partition.is_offline
-        leader = -1 if stands_still else partition.leader
-        before = self._of.pop(partition, None)
-        if before is not None and before != leader:
-            self._leave(before, partition)
+        """Assign a partition to the right fetcher, or to none, after its leader, epoch or state has changed."""
+        needs_no_fetcher = partition.closed or partition.is_leader or partition.is_offline
+        leader = -1 if needs_no_fetcher else partition.leader
+        previous = self._leader_of.pop(partition, None)
+        if previous is not None and previous != leader:
+            self._remove_partition(previous, partition)
         if leader < 0:
             return
-        self._of[partition] = leader
-        found = self._by_leader.get(leader) or self._begin(leader)
-        if found is not None:
-            found[0].follow(partition)
+        self._leader_of[partition] = leader
+        running = self._by_leader.get(leader) or self._start_fetcher(leader)
+        if running is not None:
+            running[0].follow(partition)
 
-    def _begin(self, leader: int) -> tuple[Fetcher, trio.CancelScope] | None:
+    def _start_fetcher(self, leader: int) -> tuple[Fetcher, trio.CancelScope] | None:
         if self._nursery is None:
             return None
-        fetcher = self._make(leader)
+        fetcher = self._create_fetcher(leader)
         if fetcher is None:
             return None
         scope = trio.CancelScope()
@@ -63,7 +63,7 @@ class Fetchers:
         self._by_leader[leader] = fetcher, scope
         return self._by_leader[leader]
 
-    def _leave(self, leader: int, partition: Partition) -> None:
+    def _remove_partition(self, leader: int, partition: Partition) -> None:
         if leader not in self._by_leader:
             return
         fetcher, scope = self._by_leader[leader]
@@ -73,14 +73,14 @@ class Fetchers:
             scope.cancel()
 
     def has_lost(self, leader: int) -> bool:
-        """Whether it is followed, and cannot be reached."""
-        found = self._by_leader.get(leader)
-        return found is not None and not found[0].is_reachable
+        """Return whether this broker follows `leader` and cannot reach it."""
+        running = self._by_leader.get(leader)
+        return running is not None and not running[0].is_reachable
 
     def moved(self, leader: int) -> None:
-        """A broker has another address, or is there now: whoever follows it connects anew."""
-        found = self._by_leader.pop(leader, None)
-        if found is not None:
-            found[1].cancel()
-        for partition in [each for each, followed in self._of.items() if followed == leader]:
+        """Replace the fetcher for a broker that has registered, restarted or changed its address."""
+        running = self._by_leader.pop(leader, None)
+        if running is not None:
+            running[1].cancel()
+        for partition in [each for each, followed in self._leader_of.items() if followed == leader]:
             self.update(partition)

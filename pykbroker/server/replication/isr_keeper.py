@@ -1,17 +1,23 @@
-"""Looks after the ISR of every partition that this broker leads.
+"""Shrinking and expanding the ISRs of the partitions that this broker leads.
 
-Twice in replica.lag.time.max.ms all followers are looked at, and those that have fallen behind are to leave; and at once
-when a follower outside has caught up. What core/replication decides is asked of the controller, many partitions in one
-request. Without an answer the question stays open: the partition goes on counting on both ISRs, and the same is asked again.
-So it is after an error that does not say what was written, since an earlier try may have been: a leader that went back to
-the old ISR then could commit records that a member of the new one lacks. (Kafka:
-Partition.maybeShrinkIsr, Partition.handleAlterPartitionError, AlterPartitionManager)
+All partitions are checked twice per `replica.lag.time.max.ms`, and a partition is checked at once when a follower
+outside its ISR catches up. core/replication/in_sync_replicas.py makes the proposals, and they go to the controller
+together in one AlterPartition request.
 
-A controller that cannot be reached may be silent for long, and writes with acks=all would wait all the time for followers
-that are lost. So after a quarter of replica.lag.time.max.ms the leader writes smaller ISRs itself
-(server/controller/isr_in_znodes.py). The question stays open even so. It names the partition epoch that the controller may
-still be in: a controller that has missed the leader's write tries to answer it, is refused by the znodes, and looks there.
-Nothing else is asked for that partition before.
+Invariants:
+
+1. A proposal stays pending until the controller accepts or definitely rejects it. Without a response, or after an error
+   that leaves the outcome open, it is sent again, because an earlier attempt may have been written. A leader that fell
+   back to the old ISR could commit records that a member of the new one lacks.
+2. A partition with a pending proposal makes no other.
+
+An unreachable controller may stay silent for long, and writes with `acks=all` would wait for lost followers all that
+time. So after a quarter of `replica.lag.time.max.ms`, the leader writes smaller ISRs to ZooKeeper itself
+(server/controller/direct_isr_updates.py). The proposal stays pending even then. It names the partition epoch that the
+controller may still know, so a controller that has missed the leader's write tries to apply it, gets a version
+conflict, and reads the state again.
+
+Kafka counterparts: Partition.maybeShrinkIsr, Partition.handleAlterPartitionError, AlterPartitionManager.
 """
 
 from __future__ import annotations
@@ -35,16 +41,16 @@ from zk.errors import ZkError
 logger = get_logger(__name__)
 
 RETRY_S = 0.2
-LEAST_PATIENCE_S = 2.0  # with the controller, however short replica.lag.time.max.ms is
-REFUSED_S = 1.0  # before the same is asked again, which the controller could not grant
-# What stands now comes by itself, and the question counts until then.
-STALE = (ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH)
-# The controller knows the partition as its leader does, and has written nothing.
-REFUSED = (ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED)
+MIN_CONTROLLER_TIMEOUT_S = 2.0  # This applies however short replica.lag.time.max.ms is.
+REJECTED_BACKOFF_S = 1.0  # The wait before a rejected proposal is made again.
+# The controller will send the current state, and the proposal stays in force until then.
+STALE_ERRORS = (ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH)
+# The controller has the same state as the leader, and has written nothing.
+REJECTED_ERRORS = (ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED)
 
 
 class Question(NamedTuple):
-    """A partition's, as the controller gets it."""
+    """A partition's ISR proposal, with the leader epoch in which it was made."""
 
     partition: Partition
     leader_epoch: int
@@ -52,110 +58,113 @@ class Question(NamedTuple):
 
 
 Answer = PartitionImage | ErrorCode
-Ask = Callable[[list[Question]], Awaitable[Mapping[Partition, Answer]]]
+SendProposals = Callable[[list[Question]], Awaitable[Mapping[Partition, Answer]]]
 Shrink = Callable[[list[Partition]], Awaitable[None]]
 
 
 class IsrKeeper:
-    """partitions: all that this broker holds and that are awake. live: brokers that may come into an ISR.
+    """Sends ISR proposals to the controller and applies the results.
 
-    ask: the controller. Raises: ApiError, OSError. shrink: writes smaller ISRs without it. Raises: ZkError.
-    patience_s: how long the controller may be silent before that.
+    Args:
+        partitions: Returns the open partitions.
+        live: Returns the brokers that may join an ISR.
+        send: Sends proposals to the controller. It may raise ApiError or OSError.
+        shrink: Writes smaller ISRs without the controller, after `controller_timeout_s`. It may raise ZkError.
     """
 
     def __init__(
         self,
         partitions: Callable[[], Iterable[Partition]],
         live: Callable[[], Iterable[int]],
-        ask: Ask,
+        send: SendProposals,
         shrink: Shrink,
         lag_ms: int,
     ) -> None:
         self._partitions = partitions
         self._live = live
-        self._ask = ask
+        self._send = send
         self._shrink = shrink
         self._lag_s = lag_ms / 1000
-        self.patience_s = max(self._lag_s / 4, LEAST_PATIENCE_S)
-        self._silent_since = math.inf  # the controller, or since the last try without it
-        self._caught_up: dict[Partition, None] = {}  # in their order, so that a simulation repeats
-        self._news = trio.Event()
-        self._next_look = 0.0  # at all partitions
+        self.patience_s = max(self._lag_s / 4, MIN_CONTROLLER_TIMEOUT_S)
+        # When the controller fell silent, or the time of the last direct write.
+        self._silent_since = math.inf
+        self._caught_up: dict[Partition, None] = {}  # Ordered, so that a simulation is reproducible.
+        self._wakeup = trio.Event()
+        self._next_check = 0.0  # The time of the next check of all partitions.
 
     def caught_up(self, partition: Partition) -> None:
-        """A follower outside the ISR has all that is committed."""
+        """Schedule a check, because a follower outside the ISR has all committed records."""
         self._caught_up[partition] = None
-        self._news.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
-        open_questions: list[Question] = []
+        pending: list[Question] = []
         while True:
-            if not open_questions:
-                with trio.move_on_at(self._next_look):
-                    await self._news.wait()
-            waiting = {each.partition for each in open_questions}
+            if not pending:
+                with trio.move_on_at(self._next_check):
+                    await self._wakeup.wait()
+            waiting = {each.partition for each in pending}
             due = [each for each in self._due() if each not in waiting]
-            questions = [*open_questions, *self._questions(due)]
+            proposals = [*pending, *self._collect_proposals(due)]
             began = trio.current_time()
-            open_questions = await self._settle(questions) if questions else []
-            if open_questions:
+            pending = await self._submit(proposals) if proposals else []
+            if pending:
                 self._silent_since = min(self._silent_since, began)
                 if trio.current_time() >= self._silent_since + self.patience_s:
-                    await self._go_on_alone([each.partition for each in open_questions])
+                    await self._shrink_directly([each.partition for each in pending])
                     self._silent_since = trio.current_time()
                 await trio.sleep(RETRY_S)
             else:
                 self._silent_since = math.inf
 
-    async def _go_on_alone(self, partitions: list[Partition]) -> None:
+    async def _shrink_directly(self, partitions: list[Partition]) -> None:
         try:
             with trio.move_on_after(self.patience_s):
                 await self._shrink(partitions)
         except ZkError as error:
-            logger.debug("%d ISRs cannot be written without the controller: %s", len(partitions), error)
+            logger.debug("Cannot write %d ISRs without the controller: %s", len(partitions), error)
 
     def _due(self) -> Iterable[Partition]:
-        """Partitions to be looked at now."""
-        self._news = trio.Event()
+        """Return the partitions to check now."""
+        self._wakeup = trio.Event()
         caught_up, self._caught_up = self._caught_up, {}
-        if trio.current_time() < self._next_look:
+        if trio.current_time() < self._next_check:
             return caught_up
-        self._next_look = trio.current_time() + self._lag_s / 2
+        self._next_check = trio.current_time() + self._lag_s / 2
         return list(self._partitions())
 
-    def _questions(self, partitions: Iterable[Partition]) -> list[Question]:
+    def _collect_proposals(self, partitions: Iterable[Partition]) -> list[Question]:
         live = frozenset(self._live())
-        found = []
+        proposals = []
         for partition in partitions:
-            asked = propose_isr(partition, live)
-            if asked is not None:
-                found.append(Question(partition, partition.leader_epoch, asked))
-        return found
+            proposal = propose_isr(partition, live)
+            if proposal is not None:
+                proposals.append(Question(partition, partition.leader_epoch, proposal))
+        return proposals
 
-    async def _settle(self, questions: list[Question]) -> list[Question]:
-        """Those that have to be asked again."""
+    async def _submit(self, proposals: list[Question]) -> list[Question]:
+        """Send proposals and apply the results. Return those that have to be sent again."""
         try:
-            answers = await self._ask(questions)
+            results = await self._send(proposals)
         except (ApiError, OSError) as error:
-            logger.debug("the controller cannot be asked for %d ISRs now: %s", len(questions), error)
-            answers = {}
-        again = []
-        for question in questions:
-            partition = question.partition
-            # Who only stands down may lead on in the same epoch, and the question still counts then.
-            if partition.followers is None or partition.leader_epoch != question.leader_epoch:
+            logger.debug("Cannot send %d ISR changes to the controller: %s", len(proposals), error)
+            results = {}
+        unresolved = []
+        for pending in proposals:
+            partition = pending.partition
+            # A suspended leader is not skipped. It may resume in the same epoch, and its proposal is then still in force.
+            if partition.followers is None or partition.leader_epoch != pending.leader_epoch:
                 continue
-            answer = answers.get(partition)
-            if isinstance(answer, PartitionImage):
-                apply_leader_and_isr(partition, answer)
-                self.caught_up(partition)  # others may have done so meanwhile
-            elif answer in REFUSED:
+            result = results.get(partition)
+            if isinstance(result, PartitionImage):
+                apply_leader_and_isr(partition, result)
+                self.caught_up(partition)  # More followers may have caught up in the meantime.
+            elif result in REJECTED_ERRORS:
                 drop_isr_proposal(partition)
-                self._next_look = min(self._next_look, trio.current_time() + REFUSED_S)
-            elif answer in STALE:
-                # Where this broker has written the ISR itself, there may be another question.
+                self._next_check = min(self._next_check, trio.current_time() + REJECTED_BACKOFF_S)
+            elif result in STALE_ERRORS:
+                # If this broker has written the ISR itself, a new proposal may be due.
                 self.caught_up(partition)
             else:
-                again.append(question)
-        return again
+                unresolved.append(pending)
+        return unresolved

@@ -1,7 +1,7 @@
-"""This broker as one of several: it follows leaders, looks after the ISRs of what it leads, and hands over when it stops.
+"""The wiring of replication: fetchers, ISR changes, disk failures, leadership monitoring and controlled shutdown.
 
-Wiring of this package. Made when the cluster has a second broker, or a partition a second replica; a broker that stays alone
-pays nothing for it.
+A broker creates `Replication` only when the cluster has a second broker or a partition has a second replica, so a
+single broker pays nothing for it.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-LONGEST_LEAVING_S = 10.0
+CONTROLLED_SHUTDOWN_TIMEOUT_S = 10.0
 
 
 class ReplicatingBroker(Protocol):
-    """What replication needs of the broker that it is a part of."""
+    """The parts of the broker that replication uses."""
 
     @property
     def id(self) -> int: ...
@@ -77,21 +77,19 @@ class ReplicatingBroker(Protocol):
 
 
 class FetchedLeader:
-    """A broker that is followed, over connections of the fetcher's own."""
+    """A `LeaderEndpoint` with its own connections. `broker_id` is the follower. Kafka counterpart: RemoteLeaderEndPoint."""
 
     def __init__(
         self, broker_id: int, peer: Peer, fetches: RequestChain[FetchRequest, FetchResponse]
     ) -> None:
-        """broker_id: of the one that follows."""
         self._broker_id = broker_id
         self._peer = peer
         self.fetch = fetches.hold
         self._fetches = fetches
 
     async def bounds(self, partition: Partition, /) -> tuple[int, int]:
-        """Raises: ApiError, OSError."""
-        asked = (self._peer, self._broker_id, partition.topic, partition.index, partition.leader_epoch)
-        return await offset_at_leader(*asked, EARLIEST_LOCAL), await offset_at_leader(*asked, LATEST)
+        arguments = (self._peer, self._broker_id, partition.topic, partition.index, partition.leader_epoch)
+        return await offset_at_leader(*arguments, EARLIEST_LOCAL), await offset_at_leader(*arguments, LATEST)
 
     async def aclose(self) -> None:
         self._fetches.close()
@@ -99,7 +97,7 @@ class FetchedLeader:
 
 
 class Replication:
-    """fetchers: what this broker follows."""
+    """The replication tasks of one broker."""
 
     def __init__(self, broker: ReplicatingBroker) -> None:
         self._broker = broker
@@ -108,7 +106,7 @@ class Replication:
             config.integer("replica.fetch.wait.max.ms"),
             config.integer("replica.lag.time.max.ms"),
         )
-        self._rules = FetchRules(
+        self._fetcher_options = FetchRules(
             wait_ms,
             config.integer("replica.fetch.min.bytes"),
             config.integer("replica.fetch.response.max.bytes"),
@@ -116,7 +114,7 @@ class Replication:
             config.integer("replica.fetch.backoff.ms"),
             max(wait_ms, min(10 * wait_ms, lag_ms // 4)),
         )
-        self.fetchers = Fetchers(self._fetcher)
+        self.fetchers = Fetchers(self._create_fetcher)
         self._failed_log_dirs = FailedLogDirs(
             broker.store,
             broker.id,
@@ -126,16 +124,16 @@ class Replication:
             broker.world.threads,
             replicas.open_anew,
         )
-        self._isr = IsrKeeper(
+        self._isr_manager = IsrKeeper(
             lambda: list(replicas),
             lambda: broker.metadata.image.brokers,
-            self._ask_for_isrs,
+            self._send_isr_changes,
             self._shrink_isrs,
             lag_ms,
         )
-        self.caught_up = self._isr.caught_up
-        self._asked: str | None = None  # znode by which others were asked to lead, the last time
-        self._deposed_leader = DeposedLeader(
+        self.caught_up = self._isr_manager.caught_up
+        self._handover_znode: str | None = None  # The znode of the last request for other leaders.
+        self._leadership_monitor = DeposedLeader(
             broker.store,
             lambda: list(replicas),
             broker.world.clock,
@@ -143,7 +141,6 @@ class Replication:
         )
 
     async def run(self) -> None:
-        """Until cancelled."""
         replicas = self._broker.replicas
         async with trio.open_nursery() as nursery:
             self.fetchers.start(nursery)
@@ -152,24 +149,24 @@ class Replication:
             nursery.start_soon(self._failed_log_dirs.run)
             for partition in list(replicas):
                 self.fetchers.update(partition)
-            nursery.start_soon(self._isr.run)
-            nursery.start_soon(self._deposed_leader.run)
+            nursery.start_soon(self._isr_manager.run)
+            nursery.start_soon(self._leadership_monitor.run)
 
     def brokers_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Whoever came back has another connection; whoever is dead is not waited for."""
+        """Reconnect to the brokers that have restarted, and stop waiting for those that have died."""
         for broker_id in new.brokers.keys() | old.brokers.keys():
-            if _run(old.brokers.get(broker_id)) != _run(new.brokers.get(broker_id)):
+            if _connection_key(old.brokers.get(broker_id)) != _connection_key(new.brokers.get(broker_id)):
                 self.fetchers.moved(broker_id)
-        for gone in old.brokers.keys() - new.brokers.keys():
+        for dead in old.brokers.keys() - new.brokers.keys():
             for partition in self._broker.replicas:
-                forget_dead_follower(partition, gone)
+                forget_dead_follower(partition, dead)
 
-    def _fetcher(self, leader_id: int) -> Fetcher | None:
+    def _create_fetcher(self, leader_id: int) -> Fetcher | None:
         broker = self._broker
-        found = broker.metadata.image.brokers.get(leader_id)
-        if found is None:
+        leader = broker.metadata.image.brokers.get(leader_id)
+        if leader is None:
             return None
-        peer = broker.peers.to(found, "fetcher-0")
+        peer = broker.peers.to(leader, "fetcher-0")
         world = broker.world
         fetches = RequestChain(
             broker.peers.reach, broker.poller, world.clock, peer.host, peer.port, peer.client_id, FETCH
@@ -178,95 +175,99 @@ class Replication:
             leader_id,
             FetchedLeader(broker.id, peer, fetches),
             lambda: ReplicaState(replica_id=broker.id, replica_epoch=broker.registration.last_epoch),
-            self._rules,
+            self._fetcher_options,
             world.clock,
             broker.log_dirs.note_cut,
             broker.replicas.throttles.fetching,
         )
 
     def _controller(self) -> Peer:
-        """Raises: OSError."""
+        """Return the connection to the controller, or raise OSError."""
         return self._broker.peers.shared(self._broker.metadata.image.controller_id, "controller")
 
-    # The ISR.
+    # ISR changes.
 
-    async def _ask_for_isrs(self, questions: list[Question]) -> Mapping[Partition, Answer]:
-        """Raises: ApiError, OSError."""
+    async def _send_isr_changes(self, proposals: list[Question]) -> Mapping[Partition, Answer]:
         broker, registered = self._broker, self._broker.registration.current
         if registered is None:
             return {}
-        wanted = {
+        changes = {
             (each.partition.topic_id, each.partition.index): IsrChange(
                 each.leader_epoch, each.asked.partition_epoch, each.asked.isr, each.asked.broker_epochs
             )
-            for each in questions
+            for each in proposals
         }
         if broker.controller.active:
-            results = await broker.controller.leaders.alter_isr(broker.id, registered.epoch, wanted)
+            results = await broker.controller.leaders.alter_isr(broker.id, registered.epoch, changes)
         else:
             results = await controller_requests.alter_isr(
-                self._controller(), broker.id, registered.epoch, wanted, self._isr.patience_s
+                self._controller(), broker.id, registered.epoch, changes, self._isr_manager.patience_s
             )
-        answers: dict[Partition, Answer] = {}
-        for partition in (each.partition for each in questions):
+        by_partition: dict[Partition, Answer] = {}
+        for partition in (each.partition for each in proposals):
             result = results.get((partition.topic_id, partition.index))
             if isinstance(result, PartitionImage) and not result.replicas:
                 result = result._replace(replicas=partition.replicas)
             if result is not None:
-                answers[partition] = result
-        return answers
+                by_partition[partition] = result
+        return by_partition
 
     async def _shrink_isrs(self, partitions: list[Partition]) -> None:
-        """Without the controller, which is silent. Raises: ZkError."""
+        """Shrink ISRs directly in ZooKeeper while the controller is silent. This may raise ZkError."""
         broker = self._broker
         if broker.registration.current is None or broker.controller.active:
             return
         led = {(each.topic, each.index): each for each in partitions if each.is_leader}
-        wanted = [
+        changes = [
             LedPartition(
-                *place, each.topic_id, each.leader_epoch, each.followers.partition_epoch, shrink_isr(each)
+                *key, each.topic_id, each.leader_epoch, each.followers.partition_epoch, shrink_isr(each)
             )
-            for place, each in led.items()
+            for key, each in led.items()
             if each.followers is not None
         ]
-        states = await write_smaller(broker.store, broker.id, broker.metadata.image, wanted)
-        for place, state in states.items():
-            partition = led[place]
-            partition.in_doubt |= state.leader_epoch > partition.leader_epoch  # others lead it
+        states = await write_smaller(broker.store, broker.id, broker.metadata.image, changes)
+        for key, state in states.items():
+            partition = led[key]
+            partition.in_doubt |= state.leader_epoch > partition.leader_epoch  # Another broker leads.
             apply_metadata(partition, state)
-        async with broker.controller.hold() as image:  # for clients that ask this broker who leads
+        async with broker.controller.hold() as image:  # Clients may ask this broker who leads.
             after = with_states(image, states)
             if after is not image:
                 broker.metadata.swap(after)
-        # When records wait somewhere, whatever else is led here goes, too: clients are not to find out one by one.
+        # Once records are stuck in one isolated partition, give up all of them, so that clients need not find out one by
+        # one.
         uncommitted = (each for each in partitions if each.high_watermark < each.log_end_offset)
         if any(each.is_leader and each.is_cut_off() for each in uncommitted):
-            cut_off = [
+            isolated = [
                 (each.topic, each.index) for each in broker.replicas if each.is_leader and each.is_cut_off()
             ]
-            self._asked = await ask_for_others(broker.store, broker.id, cut_off, self._asked)
+            self._handover_znode = await ask_for_others(
+                broker.store, broker.id, isolated, self._handover_znode
+            )
 
-    # The end.
+    # Shutdown.
 
     async def leave(self) -> None:
-        """Before a stop: have the controller move away what this broker leads (controlled.shutdown.enable).
+        """Ask the controller to move this broker's leaderships away (`controlled.shutdown.enable`).
 
-        It stops to follow first. A leader waits for whoever keeps up, in the ISR or not: one more fetch after the controller
-        has taken this broker out, and writes with acks=all would wait for replica.lag.time.max.ms.
+        The fetchers stop first, because a leader waits for every follower that keeps up, even outside the ISR. One more
+        fetch after the controller has removed this broker would block writes with `acks=all` for
+        `replica.lag.time.max.ms`.
 
-        Raises: ApiError, OSError.
+        Raises:
+            ApiError, OSError: The controller rejected the request or is unreachable.
         """
         broker, registered = self._broker, self._broker.registration.current
         self.fetchers.stop()
         if registered is None or len(broker.metadata.image.brokers) < 2:
             return
-        with trio.move_on_after(LONGEST_LEAVING_S):
+        with trio.move_on_after(CONTROLLED_SHUTDOWN_TIMEOUT_S):
             if broker.controller.active:
                 await broker.controller.broker_leaves(broker.id, registered.epoch)
             else:
                 await controller_requests.leave(self._controller(), broker.id, registered.epoch)
 
 
-def _run(broker: BrokerImage | None) -> object:
-    """What a connection to a broker depends on: another registration of the same process keeps it."""
+def _connection_key(broker: BrokerImage | None) -> object:
+    """Return what a connection to a broker depends on. It stays the same if the same process registers again."""
     return broker and (broker.since, broker.endpoints)

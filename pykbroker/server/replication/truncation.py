@@ -27,12 +27,12 @@ def truncate_to_leader(partition: Partition, leader_end: EpochEnd) -> None:
     loses_committed = offset < partition.high_watermark  # The leader won an unclean election.
     report = logger.warning if loses_committed else logger.info
     (report if offset < log.log_end_offset else logger.debug)(  # Otherwise only an empty epoch is removed.
-        "%s: cut from offset %d to %d, where the leader of epoch %d has another history%s",
+        "Truncating %s from offset %d to %d: the log diverges from the leader (epoch %d)%s",
         partition,
         log.log_end_offset,
         offset,
         partition.leader_epoch,
-        ": records that were committed are lost" if loses_committed else "",
+        "; committed records are lost" if loses_committed else "",
     )
     log.truncate_to(offset)
     partition.set_high_watermark(partition.high_watermark)
@@ -46,11 +46,13 @@ def truncate_to_range(partition: Partition, leader_start: int, leader_end: int) 
     log = partition.log
     end = log.log_end_offset
     if leader_end < end:
-        logger.warning("%s: cut from offset %d to %d, where the leader ends", partition, end, leader_end)
+        logger.warning(
+            "Truncating %s from offset %d to %d: the leader's log ends there", partition, end, leader_end
+        )
         log.truncate_to(leader_end)
     elif leader_start > end:
         logger.warning(
-            "%s: ended at offset %d and begins anew at %d, since the leader has deleted what was before",
+            "Resetting %s from end offset %d to an empty log at %d: the leader has deleted the earlier records",
             partition,
             end,
             leader_start,

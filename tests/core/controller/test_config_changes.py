@@ -30,20 +30,20 @@ def test_append_begins_with_the_default_and_adds_nothing_twice() -> None:
     assert change({"policy": ""}, ConfigChange("policy", Operation.APPEND, "x")) == {"policy": "delete,x"}
 
 
-def test_a_list_stays_short_enough_to_be_told() -> None:
+def test_list_that_exceeds_the_string_limit_is_rejected() -> None:
     """DescribeConfigs has to put it into a string of the protocol."""
     longest = {"policy": "x" * (32_767 - 2)}
     assert len(change(longest, ConfigChange("policy", Operation.APPEND, "y"))["policy"]) == 32_767
-    with pytest.raises(ApiError, match="policy would become 32768 bytes long") as refused:
+    with pytest.raises(ApiError, match="policy would be 32768 bytes long") as refused:
         change(longest, ConfigChange("policy", Operation.APPEND, "yz"))
     assert refused.value.code is ErrorCode.INVALID_CONFIG
 
 
-def test_settings_that_nobody_knows_do_not_pile_up() -> None:
+def test_total_configuration_size_is_limited() -> None:
     """A broker keeps names that Kafka does not have."""
     sixty = {f"own.{number}": "x" * 3000 for number in range(60)}
     assert change(sixty, ConfigChange("own.more", Operation.SET, "x")) == {**sixty, "own.more": "x"}
-    with pytest.raises(ApiError, match="more than 200000 characters together") as refused:
+    with pytest.raises(ApiError, match="the limit of 200000 characters") as refused:
         change(sixty, ConfigChange("own.more", Operation.SET, "x" * 30_000))
     assert refused.value.code is ErrorCode.INVALID_CONFIG
 

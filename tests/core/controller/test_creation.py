@@ -93,7 +93,7 @@ def test_the_configuration_is_checked_and_kept() -> None:
         ),
     ],
 )
-def test_refused(topic: NewTopic, code: ErrorCode, says: str) -> None:
+def test_invalid_topic_is_rejected(topic: NewTopic, code: ErrorCode, says: str) -> None:
     got, message = refusal(topic)
     assert got is code
     assert says in message
@@ -109,7 +109,7 @@ def with_one_away() -> ClusterImage:
     return cluster()._replace(brokers=cluster(2).brokers)
 
 
-def test_a_broker_that_is_away_gets_replicas_where_the_others_are_too_few() -> None:
+def test_offline_broker_gets_replicas_if_live_brokers_are_too_few() -> None:
     two, three = (plan(NewTopic("t", replication_factor=count), with_one_away()) for count in (2, 3))
     assert {each for partition in two.partitions for each in partition.replicas} == {0, 1}
     assert [(each.replicas[2], each.leader, len(each.isr)) for each in three.partitions] == [
@@ -120,12 +120,12 @@ def test_a_broker_that_is_away_gets_replicas_where_the_others_are_too_few() -> N
     )
 
 
-def test_a_broker_that_is_away_may_be_assigned_beside_others() -> None:
+def test_manual_assignment_may_include_an_offline_broker() -> None:
     (partition,) = plan(NewTopic("t", assignments=[(0, (2, 1))]), with_one_away()).partitions
     assert (partition.replicas, partition.leader, partition.isr) == ((2, 1), 1, (1,))
     code, message = refusal(NewTopic("t", assignments=[(0, (2,))]), with_one_away())
     assert code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
-    assert "only brokers that are away: [2]" in message
+    assert "only offline brokers: [2]" in message
     _, added = plan_partitions(with_one_away(), NewPartitions("have.it", 2, [(2, 0)]))
     assert [(each.leader, each.isr) for each in added] == [(0, (0,))]
 
@@ -142,7 +142,7 @@ def test_added_partitions_have_the_replication_factor_of_the_first() -> None:
     assert all(len(each.replicas) == 2 for each in added)
 
 
-def test_added_partitions_may_be_placed_by_hand() -> None:
+def test_added_partitions_may_be_assigned_manually() -> None:
     _, added = plan_partitions(cluster(), NewPartitions("have.it", 3, [(0, 1), (2, 0)]))
     assert [each.replicas for each in added] == [(0, 1), (2, 0)]
 
@@ -159,7 +159,7 @@ def test_added_partitions_may_be_placed_by_hand() -> None:
         ("have.it", 2, [(0, 8)], ErrorCode.INVALID_REPLICA_ASSIGNMENT, "no such broker"),
     ],
 )
-def test_partitions_refused(
+def test_invalid_partition_request_is_rejected(
     name: str, count: int, assignments: list[tuple[int, ...]] | None, code: ErrorCode, says: str
 ) -> None:
     with pytest.raises(ApiError) as refused:
@@ -168,7 +168,7 @@ def test_partitions_refused(
     assert says in (refused.value.message or "")
 
 
-def test_no_partitions_are_added_while_replicas_move() -> None:
+def test_no_partitions_are_added_during_a_reassignment() -> None:
     moving = TopicImage("m", b"\x02" * 16, (PartitionImage(0, 0, 0, (0,), (0, 1), adding=(1,)),))
     with pytest.raises(ApiError) as refused:
         plan_partitions(cluster().with_topic(moving), NewPartitions("m", 2))

@@ -15,14 +15,14 @@ from wire.errors import ErrorCode
 ALIVE = {1: 1, 2: 1, 3: 1}
 
 
-def test_the_first_replica_leads() -> None:
+def test_preferred_election_elects_the_first_replica() -> None:
     before = PartitionImage(0, 2, 5, (2, 1), (1, 2, 3), 9, whole={2: 1, 1: 1})
     assert elected(before, ALIVE, unclean=False) == before._replace(
         leader=1, leader_epoch=6, partition_epoch=10
     )
 
 
-def test_any_that_lives_leads_where_none_is_in_sync() -> None:
+def test_unclean_election_elects_any_live_replica() -> None:
     before = PartitionImage(0, -1, 5, (1,), (1, 2, 3), 9)
     after = elected(before, {2: 1, 3: 1}, unclean=True)
     assert after == PartitionImage(0, 2, 6, (2,), (1, 2, 3), 10, leader_recovery_state=1, whole={2: 1})
@@ -37,7 +37,7 @@ def test_any_that_lives_leads_where_none_is_in_sync() -> None:
         (-1, (9,), True, ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE),
     ],
 )
-def test_why_not(leader: int, isr: tuple[int, ...], unclean: bool, code: ErrorCode) -> None:
+def test_election_error_codes(leader: int, isr: tuple[int, ...], unclean: bool, code: ErrorCode) -> None:
     live = ALIVE if leader > 0 else {}
     with pytest.raises(ApiError) as refusal:
         elected(PartitionImage(0, leader, 5, isr, (1, 2, 3), 9), live, unclean)
@@ -47,17 +47,21 @@ def test_why_not(leader: int, isr: tuple[int, ...], unclean: bool, code: ErrorCo
 @pytest.mark.parametrize(
     ("isr", "live", "why"),
     [
-        ((2,), ALIVE, "is not in sync: those are [2]"),
-        ((1, 2), {2: 1}, "is away"),
-        ((1, 2), {1: 2, 2: 1}, "may lack records; the replica that has most will lead"),
+        ((2,), ALIVE, "is not in the ISR [2]"),
+        ((1, 2), {2: 1}, "is offline"),
+        (
+            (1, 2),
+            {1: 2, 2: 1},
+            "may have lost records; the replica with the most complete log will be elected",
+        ),
     ],
 )
-def test_what_is_wrong_with_the_first_replica(isr: tuple[int, ...], live: Lives, why: str) -> None:
+def test_preferred_election_error_states_the_reason(isr: tuple[int, ...], live: Lives, why: str) -> None:
     with pytest.raises(ApiError, match=re.escape(f"replica 1 {why}.")):
         elected(PartitionImage(0, 2, 5, isr, (1, 2), 9, whole=ALIVE), live, unclean=False)
 
 
-def test_leaders_are_balanced_where_more_than_a_tenth_is_elsewhere() -> None:
+def test_leaders_are_rebalanced_above_the_imbalance_percentage() -> None:
     def image(elsewhere: int) -> ClusterImage:
         rows = [PartitionImage(n, 2 if n < elsewhere else 1, 0, (1, 2), (1, 2)) for n in range(10)]
         brokers = {each: BrokerImage(each, 1, ()) for each in (1, 2)}

@@ -21,28 +21,28 @@ def lives(**now: int) -> dict[int, int]:
     return {int(name[1:]): life for name, life in now.items()}
 
 
-def test_a_live_leader_stays_and_its_epoch_too() -> None:
+def test_live_leader_keeps_its_epoch() -> None:
     assert elect_leader(LED_BY_2, ALL_LIVE) is LED_BY_2
     assert elect_leader(LED_BY_2, ALL_LIVE, restarted={1}) is LED_BY_2, (
         "a follower was killed, and lost nothing"
     )
 
 
-def test_the_next_leader_is_of_the_isr_in_replica_order() -> None:
-    new = elect_leader(LED_BY_2, lives(b1=1, b3=1), answering={1, 3})
+def test_next_leader_is_the_first_replica_in_the_isr() -> None:
+    new = elect_leader(LED_BY_2, lives(b1=1, b3=1), responsive={1, 3})
     assert (new.leader, new.isr, new.leader_epoch, new.partition_epoch) == (3, (1, 3), 6, 10)
     assert new.whole == {1: 1, 3: 1}
 
 
-def test_whoever_answers_goes_before_one_that_may_be_dead() -> None:
-    assert elect_leader(LED_BY_2, lives(b1=1, b3=1), answering={1}).leader == 1
+def test_responsive_replica_is_preferred() -> None:
+    assert elect_leader(LED_BY_2, lives(b1=1, b3=1), responsive={1}).leader == 1
 
 
-def test_without_a_live_isr_member_there_is_no_leader_and_the_isr_stays() -> None:
+def test_partition_without_a_live_isr_member_keeps_its_isr_and_has_no_leader() -> None:
     new = elect_leader(LED_BY_2, {4: 1})
     assert (new.leader, new.isr, new.leader_epoch) == (-1, (2, 1, 3), 6)
     assert elect_leader(new, {4: 1}) is new
-    back = elect_leader(new, lives(b1=1), answering={1})
+    back = elect_leader(new, lives(b1=1), responsive={1})
     assert (back.leader, back.isr, back.leader_epoch) == (1, (1,), 7)
 
 
@@ -54,39 +54,39 @@ def test_unclean_election_takes_a_replica_outside_the_isr_and_marks_it() -> None
     assert elect_leader(partition, {7: 1}, unclean=True) is partition
 
 
-def test_a_leader_that_died_and_is_back_leads_in_a_new_epoch() -> None:
+def test_restarted_leader_gets_a_new_epoch() -> None:
     new = elect_leader(ALONE, lives(b1=1), restarted={1})
     assert (new.leader, new.isr, new.leader_epoch, new.partition_epoch) == (1, (1,), 6, 10)
 
 
-def test_whoever_was_not_away_goes_before_a_leader_that_was() -> None:
+def test_replica_that_stayed_up_is_preferred_to_a_restarted_leader() -> None:
     led = elect_leader(LED_BY_2, ALL_LIVE, restarted={2})
     assert (led.leader, led.isr, led.leader_epoch, led.partition_epoch) == (3, (2, 1, 3), 6, 10)
-    led = elect_leader(LED_BY_2, ALL_LIVE, restarted={2}, answering={2})
+    led = elect_leader(LED_BY_2, ALL_LIVE, restarted={2}, responsive={2})
     assert led.leader == 2, "the others may be dead"
 
 
-def test_who_has_lost_something_leaves_the_isr_when_another_member_answers() -> None:
+def test_damaged_replica_leaves_the_isr_when_another_member_responds() -> None:
     now = ALL_LIVE | {1: 2}
     assert elect_leader(LED_BY_2, now) is LED_BY_2
     assert is_undecided(LED_BY_2, now)
-    led = elect_leader(LED_BY_2, now, answering={3})
+    led = elect_leader(LED_BY_2, now, responsive={3})
     assert (led.leader, led.isr, led.whole) == (2, (2, 3), {2: 1, 3: 1})
     assert not is_undecided(led, now)
 
 
-def test_nobody_leaves_the_isr_on_account_of_brokers_that_may_be_dead() -> None:
+def test_isr_does_not_shrink_without_a_responsive_member() -> None:
     # One session after the other ends, and the ISR stays.
     waiting = elect_leader(LED_BY_2, lives(b1=1, b3=1))
     assert (waiting.leader, waiting.isr) == (3, (2, 1, 3))
     waiting = elect_leader(waiting, lives(b1=1))
     assert (waiting.leader, waiting.isr) == (1, (2, 1, 3))
     # One that has lost something waits for the others.
-    held = elect_leader(waiting, lives(b1=2), answering={1})
+    held = elect_leader(waiting, lives(b1=2), responsive={1})
     assert (held.leader, held.isr) == (-1, (2, 1, 3))
 
 
-def test_a_broker_that_stops_hands_over_to_one_that_answers() -> None:
+def test_controlled_shutdown_elects_a_responsive_replica() -> None:
     led = without_leaving(LED_BY_2, 2, ALL_LIVE, frozenset({1, 3}))
     assert (led.leader, led.isr, led.leader_epoch) == (3, (1, 3), 6)
     assert without_leaving(LED_BY_2, 2, ALL_LIVE, frozenset({2})) is LED_BY_2, "the others may be dead"
@@ -95,17 +95,17 @@ def test_a_broker_that_stops_hands_over_to_one_that_answers() -> None:
     assert without_leaving(leaderless, 1, ALL_LIVE, frozenset({3})) is leaderless
 
 
-def test_where_all_may_have_lost_records_nobody_leads_before_the_logs_are_compared() -> None:
+def test_logs_are_compared_when_no_replica_is_intact() -> None:
     now = lives(b1=2, b2=2, b3=2)
-    waiting = elect_leader(LED_BY_2, lives(b1=2, b3=2), answering={1, 3})
+    waiting = elect_leader(LED_BY_2, lives(b1=2, b3=2), responsive={1, 3})
     assert (waiting.leader, waiting.isr, waiting.leader_epoch) == (-1, (2, 1, 3), 6)
     assert awaits_comparison(waiting, now)
-    assert elect_leader(waiting, now, answering={1, 2, 3}) is waiting
+    assert elect_leader(waiting, now, responsive={1, 2, 3}) is waiting
     chosen = led_by(waiting, 1, now)
     assert (chosen.leader, chosen.isr, chosen.leader_epoch, chosen.partition_epoch) == (1, (1,), 7, 11)
     assert chosen.whole == {1: 2}
 
 
-def test_a_single_replica_waits_for_nobody() -> None:
+def test_only_replica_is_elected_at_once() -> None:
     led = elect_leader(ALONE, lives(b1=2), restarted={1})
     assert (led.leader, led.leader_epoch) == (1, 6)

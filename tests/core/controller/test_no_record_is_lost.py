@@ -296,7 +296,7 @@ class History:
         topic = TopicImage("t", bytes(16), (self.partition,))
         with suppress(ApiError):  # none of them is in sync
             image = ClusterImage(brokers=self.known).with_topic(topic)
-            self.partition = plan_move(image, "t", 0, wanted, resize=True)
+            self.partition = plan_move(image, "t", 0, wanted, allow_resize=True)
 
     def arrive(self, _: int) -> None:
         self.partition = arrived(self.partition, self._lives(), self._answering())
@@ -331,7 +331,7 @@ class History:
         if broker_id not in now.replicas:  # it deletes its log
             replica.log, replica.on_disk = [], 0
         if is_undecided(now, self._lives()):
-            self.partition = elect_leader(now, self._lives(), answering=frozenset({broker_id}))
+            self.partition = elect_leader(now, self._lives(), responsive=frozenset({broker_id}))
 
 
 def common_length(one: list[Record], other: list[Record]) -> int:
@@ -339,6 +339,6 @@ def common_length(one: list[Record], other: list[Record]) -> int:
     return next((at for at, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
 
 
-def test_whoever_leads_has_all_that_was_acknowledged() -> None:
+def test_leader_has_all_acknowledged_records() -> None:
     for seed in range(HISTORIES):
         History(seed).run()

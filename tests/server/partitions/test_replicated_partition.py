@@ -30,7 +30,7 @@ def test_older_leader_epoch_is_ignored(broker: DataPath) -> None:
     assert broker.partition().is_leader
 
 
-def test_who_has_heard_of_a_later_epoch_does_not_lead_again_by_a_late_order(broker: DataPath) -> None:
+def test_deposed_leader_ignores_a_delayed_leader_and_isr(broker: DataPath) -> None:
     """It would commit alone, by an ISR that is long over. Seed 274 of the simulation found it."""
     broker.have(topic("t", replicas=(0, 1), isr=(0, 1), leader_epoch=5))
     partition = broker.partition()
@@ -54,7 +54,7 @@ def test_resigned_leader_is_reinstated_in_the_same_epoch_only_when_allowed(broke
     assert partition.role is Role.LEADER
 
 
-def test_new_leader_epoch_stands_in_the_log_before_its_first_record(broker: DataPath) -> None:
+def test_new_leader_epoch_is_recorded_before_its_first_record(broker: DataPath) -> None:
     broker.have(topic("t", leader_epoch=3))
     append(broker.partition())
     broker.change("t", leader_epoch=7)
@@ -81,23 +81,21 @@ def test_min_insync_replicas_refuses_only_acks_all(broker: DataPath) -> None:
     assert append(partition, acks=1) == 0
 
 
-def test_producers_that_wait_for_replicas_are_told_of_once(
-    broker: DataPath, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_under_min_isr_is_logged_once(broker: DataPath, caplog: pytest.LogCaptureFixture) -> None:
     broker.have(topic("t", replicas=(0, 1), isr=(0,), config={"min.insync.replicas": "2"}))
     for _ in range(3):
         assert code(broker.partition().append_as_leader, batch(), CLIENT, -1) == ErrorCode.NOT_ENOUGH_REPLICAS
     (line,) = caplog.messages
-    assert "t-0 takes no writes with acks=all" in line
+    assert "Rejecting acks=all writes to t-0" in line
     assert "min.insync.replicas is 2" in line
 
 
-def test_min_insync_replicas_asks_for_no_more_than_there_are(broker: DataPath) -> None:
+def test_min_insync_replicas_is_capped_at_the_replica_count(broker: DataPath) -> None:
     broker.have(topic("t", config={"min.insync.replicas": "3"}))
     assert append(broker.partition()) == 0
 
 
-async def test_very_many_that_wait_for_one_high_watermark_go_on_some_at_a_time(broker: DataPath) -> None:
+async def test_high_watermark_waiters_are_woken_in_batches(broker: DataPath) -> None:
     """Each has an answer to send. Who gives up meanwhile, or waits for more, keeps no other."""
     broker.have(topic("t", replicas=(0, 1), isr=(0, 1)))
     partition = broker.partition()
@@ -156,9 +154,7 @@ async def test_high_watermark_waits_while_another_replica_is_in_sync(
     assert values(partition.read(0, 1000).records) == [b"a"]
 
 
-async def test_waiting_produce_learns_that_the_leader_is_another(
-    broker: DataPath, autojump_clock: Any
-) -> None:
+async def test_waiting_produce_fails_after_a_leader_change(broker: DataPath, autojump_clock: Any) -> None:
     broker.have(topic("t", replicas=(0, 1)))
     partition = broker.partition()
     append(partition)
@@ -191,7 +187,7 @@ async def test_fetch_waiter_wakes_at_its_bytes_and_not_before(broker: DataPath, 
     assert not any(one.waiters.fetches + two.waiters.fetches)
 
 
-async def test_deleting_a_topic_wakes_who_waits_for_it(broker: DataPath, autojump_clock: Any) -> None:
+async def test_deleting_a_topic_wakes_its_waiters(broker: DataPath, autojump_clock: Any) -> None:
     broker.have(topic("t"))
     waiter = FetchWaiter([broker.partition()], 1_000_000, Awakening())
     broker.drop("t")
@@ -213,7 +209,9 @@ def test_the_high_watermark_follows_the_followers_fetches(broker: DataPath) -> N
     assert code(record_follower_fetch, partition, 5, 3, 0, 9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-async def test_waits_end_with_the_offset_that_bounds_them(broker: DataPath, autojump_clock: Any) -> None:
+async def test_fetch_waiter_wakes_according_to_its_isolation_level(
+    broker: DataPath, autojump_clock: Any
+) -> None:
     """A follower waits for the log end, a consumer for the high watermark, read_committed for the last stable offset."""
     broker.have(topic("t", replicas=(0, 1)))
     partition = broker.partition()

@@ -15,7 +15,7 @@ from tests.server.data_path import DataPath, append, code, topic, values
 from wire.errors import ErrorCode
 
 
-def test_what_cannot_be_read_is_told_once(
+def test_read_error_is_logged_once(
     broker: DataPath, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.have(topic("t"))
@@ -26,7 +26,7 @@ def test_what_cannot_be_read_is_told_once(
         with pytest.raises(OSError, match="no record batch"):
             broker.partition().read(0, 1000)
     (line,) = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
-    assert line.startswith("t-0 cannot be read: [Errno 5] no record batch at byte 0")
+    assert line.startswith("Cannot read from t-0: [Errno 5] no record batch at byte 0")
 
 
 def test_full_disk_refuses_and_recovers(broker: DataPath) -> None:
@@ -44,7 +44,7 @@ def test_full_disk_refuses_and_recovers(broker: DataPath) -> None:
     assert values(broker.partition().read(0, 1000).records) == [b"a", b"c"]
 
 
-def test_log_that_cannot_be_made_answers_storage_error_until_it_can(broker: DataPath) -> None:
+def test_failed_log_creation_returns_storage_error_until_it_succeeds(broker: DataPath) -> None:
     broker.files.full = True
     broker.have(topic("t"))
     assert code(broker.partition, "t", 0) == ErrorCode.KAFKA_STORAGE_ERROR
@@ -54,7 +54,7 @@ def test_log_that_cannot_be_made_answers_storage_error_until_it_can(broker: Data
     assert append(broker.partition()) == 0
 
 
-def test_new_leader_epoch_on_a_full_disk_is_known_all_the_same(broker: DataPath) -> None:
+def test_new_leader_epoch_is_known_on_a_full_disk(broker: DataPath) -> None:
     broker.have(topic("t"))
     append(broker.partition())
     broker.files.full = True
@@ -66,7 +66,7 @@ def test_new_leader_epoch_on_a_full_disk_is_known_all_the_same(broker: DataPath)
     assert broker.partition().epoch_end_offset(0) == (0, 1)
 
 
-def test_topic_whose_log_could_not_be_made_can_be_deleted(broker: DataPath) -> None:
+def test_topic_whose_log_could_not_be_created_can_be_deleted(broker: DataPath) -> None:
     broker.files.full = True
     broker.have(topic("t"))
     broker.files.full = False
@@ -98,7 +98,7 @@ async def test_many_waiters_share_an_fsync(broker: DataPath) -> None:
     assert broker.files.fsyncs - before <= 2
 
 
-async def test_failed_fsync_fails_who_waits_and_stops_the_log(broker: DataPath) -> None:
+async def test_failed_fsync_fails_the_waiters_and_stops_the_log(broker: DataPath) -> None:
     broker.have(topic("t", config={"flush.messages": "1"}))
     partition = broker.partition()
     append(partition)
@@ -112,7 +112,7 @@ async def test_failed_fsync_fails_who_waits_and_stops_the_log(broker: DataPath) 
     broker.start()
 
 
-async def test_after_a_failed_fsync_nobody_is_told_that_his_record_is_safe(broker: DataPath) -> None:
+async def test_no_record_is_acknowledged_after_a_failed_fsync(broker: DataPath) -> None:
     """The kernel reports an error once: the next fsync succeeds, whatever became of the pages."""
     broker.have(topic("t", config={"flush.messages": "1"}))
     partition = broker.partition()
@@ -158,7 +158,7 @@ async def test_waiting_for_a_flush_alone_does_not_wait_for_replicas(broker: Data
     assert (partition.log.recovery_point, partition.high_watermark) == (1, 0)
 
 
-async def test_flushes_under_way_keep_within_their_share_of_open_files(
+async def test_concurrent_flushes_stay_within_their_share_of_open_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     monkeypatch.setattr(FilePool, "of_process", lambda files, _: FilePool(files, limit=24))

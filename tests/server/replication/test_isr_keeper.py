@@ -32,7 +32,7 @@ async def nobody(_: list[Partition]) -> None:
 @pytest.mark.parametrize(
     "trouble", [ErrorCode.NOT_CONTROLLER, ErrorCode.INELIGIBLE_REPLICA, ApiError(ErrorCode.NOT_CONTROLLER)]
 )
-async def test_a_follower_that_has_caught_up_comes_in_after_any_trouble(
+async def test_caught_up_follower_joins_the_isr_after_any_error(
     tmp_path: Path, autojump_clock: Any, trouble: Any
 ) -> None:
     broker = DataPath(tmp_path)
@@ -67,7 +67,7 @@ async def test_a_follower_that_has_caught_up_comes_in_after_any_trouble(
     broker.log_dirs.abandon()
 
 
-async def test_a_leader_that_stands_down_meanwhile_asks_again(tmp_path: Path, autojump_clock: Any) -> None:
+async def test_suspended_leader_resends_its_proposal(tmp_path: Path, autojump_clock: Any) -> None:
     """It leads on in the same epoch, and asks nothing else while that question is open."""
     broker = DataPath(tmp_path)
     broker.have(topic("t", replicas=(0, 1), isr=(0,)))
@@ -96,7 +96,7 @@ async def test_a_leader_that_stands_down_meanwhile_asks_again(tmp_path: Path, au
     broker.log_dirs.abandon()
 
 
-async def test_a_change_that_may_have_been_written_counts_until_that_is_known(
+async def test_proposal_stays_in_force_until_its_outcome_is_known(
     tmp_path: Path, autojump_clock: Any
 ) -> None:
     """UNKNOWN_SERVER_ERROR says nothing: the follower may be in the ISR, and lead tomorrow. Others go on meanwhile."""
@@ -129,9 +129,7 @@ async def test_a_change_that_may_have_been_written_counts_until_that_is_known(
     broker.log_dirs.abandon()
 
 
-async def test_who_falls_behind_leaves_however_often_others_catch_up(
-    tmp_path: Path, autojump_clock: Any
-) -> None:
+async def test_lagging_follower_is_removed_while_others_catch_up(tmp_path: Path, autojump_clock: Any) -> None:
     broker = DataPath(tmp_path, {"replica.lag.time.max.ms": "1000"}, clock=TrioClock())
     broker.have(topic("slow", replicas=(0, 1)), topic("busy", replicas=(0, 1)))
     slow, busy = broker.partition("slow"), broker.partition("busy")
@@ -159,7 +157,7 @@ async def test_who_falls_behind_leaves_however_often_others_catch_up(
 
 
 @pytest.mark.parametrize("cause", ["refused", "died"])
-async def test_records_are_committed_when_who_was_waited_for_is_gone(tmp_path: Path, cause: str) -> None:
+async def test_high_watermark_advances_when_an_awaited_follower_is_gone(tmp_path: Path, cause: str) -> None:
     """The leader is alone then: no fetch comes that would show it."""
     broker = DataPath(tmp_path)
     broker.have(topic("t", replicas=(0, 1), isr=(0,)))

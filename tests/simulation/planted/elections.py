@@ -12,7 +12,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/leader_election.py",
-                "if partition.whole.get(each, LOST_LIFE) == lives[each] and each not in partition.lost",
+                "if partition.whole.get(each, LOST_LIFE) == incarnations[each] and each not in partition.lost",
                 "if each not in partition.lost",
             ),
         ),
@@ -24,7 +24,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/isr_changes.py",
-                "or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, staying[each].epoch)",
+                "or change.broker_epochs.get(each, UNKNOWN) not in (UNKNOWN, active[each].epoch)",
                 "",
             ),
         ),
@@ -37,7 +37,7 @@ BUGS = (
             Edit(
                 "pykbroker/core/controller/isr_changes.py",
                 (
-                    "    if change.partition_epoch != now.partition_epoch:\n"
+                    "    if change.partition_epoch != current.partition_epoch:\n"
                     "        return ErrorCode.INVALID_UPDATE_VERSION\n"
                 ),
                 "",
@@ -52,10 +52,10 @@ BUGS = (
             Edit(
                 "pykbroker/core/controller/leader_election.py",
                 (
-                    "    if not whole.isdisjoint(answering):\n"
-                    "        isr = tuple(each for each in isr if each in whole)\n"
+                    "    if not intact.isdisjoint(responsive):\n"
+                    "        isr = tuple(each for each in isr if each in intact)\n"
                 ),
-                "    isr = tuple(each for each in isr if each in whole)\n",
+                "    isr = tuple(each for each in isr if each in intact)\n",
             ),
         ),
     ),
@@ -78,8 +78,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/controller/order_sender.py",
-                'told now: %s", self.broker.id, error)\n                await trio.sleep(RETRY_S)\n',
-                'told now: %s", self.broker.id, error)\n                return None\n',
+                'updates to broker %d; retrying: %s", self.broker.id, error)\n                await trio.sleep(RETRY_S)\n',
+                'updates to broker %d; retrying: %s", self.broker.id, error)\n                return None\n',
             ),
         ),
     ),
@@ -102,8 +102,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/broker_changes.py",
-                "if preferred not in whole_replicas(partition, lives):",
-                "if preferred not in lives:",
+                "if preferred not in whole_replicas(partition, incarnations):",
+                "if preferred not in incarnations:",
             ),
         ),
     ),

@@ -11,7 +11,7 @@ BUGS = (
         "commits-one-too-many",
         (),
         "The high watermark takes in one record that a member of the ISR lacks.",
-        (Edit(IN_SYNC, "return max(current, least)", "return max(current, min(least + 1, leader_end))"),),
+        (Edit(IN_SYNC, "return max(current, lowest)", "return max(current, min(lowest + 1, leader_end))"),),
     ),
     Bug(
         "forgets-the-isr-that-it-asked-for",
@@ -20,8 +20,8 @@ BUGS = (
         (
             Edit(
                 IN_SYNC,
-                "        maximal = self.maximal_isr\n        least",
-                "        maximal = self.isr\n        least",
+                "        maximal = self.maximal_isr\n        lowest",
+                "        maximal = self.isr\n        lowest",
             ),
         ),
     ),
@@ -83,8 +83,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/replication/in_sync_replicas.py",
-                "if end < least and (broker_id in maximal or follower.keeps_up(leader_end, now_ms, self.lag_ms)):",
-                "if end < least and follower.keeps_up(leader_end, now_ms, self.lag_ms):",
+                "if end < lowest and (broker_id in maximal or follower.keeps_up(leader_end, now_ms, self.lag_ms)):",
+                "if end < lowest and follower.keeps_up(leader_end, now_ms, self.lag_ms):",
             ),
         ),
     ),
@@ -122,8 +122,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/replication/isr_keeper.py",
-                "elif answer in REFUSED:",
-                "elif answer in REFUSED + STALE:",
+                "elif result in REJECTED_ERRORS:",
+                "elif result in REJECTED_ERRORS + STALE_ERRORS:",
             ),
         ),
     ),

@@ -261,7 +261,7 @@ async def test_no_committed_record_is_cut_off_in_silence(
         # The one that had all cuts its log.
         await cluster.start(last)
         await cluster.until_in_sync("t")
-    assert [row for row in caplog.records if "records that were committed are lost" in row.message]
+    assert [row for row in caplog.records if "committed records are lost" in row.message]
 
 
 @on_cluster()

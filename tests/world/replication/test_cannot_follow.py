@@ -13,7 +13,7 @@ from tests.world.in_memory import on_cluster
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_batch_that_the_leaders_disk_has_spoiled(
+async def test_follower_logs_a_stall_on_a_corrupt_batch(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -36,12 +36,12 @@ async def test_a_batch_that_the_leaders_disk_has_spoiled(
     await cluster.start(new)
     await trio.sleep(5)
     # It says so, though not at once.
-    assert not told("has taken nothing over")
+    assert not told("Cannot replicate")
     await trio.sleep(60)
-    (line,) = told("has taken nothing over")
-    assert line.startswith(f"t-0 has taken nothing over from broker {leader} for 1")
+    (line,) = told("Cannot replicate")
+    assert line.startswith(f"Cannot replicate t-0 from leader {leader} for 1")
     assert "CORRUPT_MESSAGE" in line
     # The leader's log is mended.
     file.pwritev([whole], len(whole), 0)
     await cluster.until_in_sync("t")
-    assert told(f"t-0 follows broker {leader} again")
+    assert told(f"Replicating t-0 from leader {leader} again")

@@ -359,7 +359,7 @@ async def test_lost_znodes_have_no_controller_before_they_are_restored(
     cluster.kill_store(MemoryDisk())
     await cluster.start_store()
     await trio.sleep(60)
-    steps = [each for each in caplog.messages if "is put in" in each or "is the controller now" in each]
+    steps = [each for each in caplog.messages if "is put in" in each or "Became the controller" in each]
     assert "is put in" in steps[0], steps
 
 

@@ -87,7 +87,7 @@ BUGS = (
         says="CreatePartitions with validate_only adds the partitions.",
         stands_for="IBM/sarama#1955",
         blind=True,
-        edits=(Edit(TOPICS, "if more and not validate_only:", "if more:"),),
+        edits=(Edit(TOPICS, "if added_by_topic and not validate_only:", "if added_by_topic:"),),
     ),
     Bug(
         "names-that-collide-are-taken",
