@@ -110,11 +110,12 @@ async def test_log_dirs_and_store_must_belong_together(tmp_path: Path) -> None:
             await broker_registration.prepare(store, "eCjoMik0TKymiqIbJegi8g", clock)
 
 
-async def test_a_new_cluster_takes_the_id_that_is_wanted(tmp_path: Path) -> None:
+async def test_new_cluster_takes_the_configured_id_and_then_rejects_another(tmp_path: Path) -> None:
     clock = CountingClock()
     async with store_at(tmp_path / "zk", clock) as store:
         assert await broker_registration.prepare(store, None, clock, "wanted") == "wanted"
-        assert await broker_registration.prepare(store, None, clock, "another") == "wanted"
+        with pytest.raises(StartError, match="INCONSISTENT_CLUSTER_ID"):
+            await broker_registration.prepare(store, None, clock, "another")
 
 
 async def test_two_brokers_of_one_id_do_not_start(tmp_path: Path) -> None:
