@@ -67,8 +67,10 @@ class Serve:
         read_fd, write_fd = os.pipe()
         number, given = inherited(write_fd)
         is_fed = self.stdin != subprocess.DEVNULL
-        given |= {"stdin": self.stdin, "env": self.environ} if is_fed else heard(self.environ)
         length, count = self.limit_file_bytes, self.limit_open_files
+        # Under a file size limit Python would leave truncated .pyc files, which break every later import.
+        environ = self.environ if length is None else self.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
+        given |= {"stdin": self.stdin, "env": environ} if is_fed else heard(environ)
         is_limited = (length, count) != (None, None)
         if is_limited:
             resource = pytest.importorskip("resource", reason="Windows has no such limits")
