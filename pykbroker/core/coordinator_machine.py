@@ -1,22 +1,25 @@
-"""The one shape of every coordinator: decide, append, apply, answer.
+"""The interface of every coordinator state machine: decide, append, apply, reply.
 
-    decide(command, now_ms, ticket) -> Decision(records, batches, replies, effects, timers)    pure
-    append the records where they become durable                              the only IO, the shell's business
-    apply(record)                                                             pure; the only way durable state changes
-    answer the replies, begin the effects                                     only now
+    decide(command, now_ms, ticket) -> Decision    no I/O; returns records, batches, replies, effects and timers
+    append the records to the log                  the only I/O, done by the shard (server/coordinators/shard.py)
+    apply(record)                                  no I/O; the only way to change durable state
+    send the replies and start the effects         only once the records are committed
 
-A machine has two kinds of state. What is *durable* changes in `apply` and `apply_marker` alone, so that replaying the log
-gives it back. What is *volatile* (who waits for what, which member ids were handed out) is changed by `decide` itself: it
-ends with the process, and a shell whose append failed throws the whole machine away and replays, so nothing is ever undone.
+A machine has two kinds of state. *Durable* state changes only in `apply` and `apply_marker`, so replaying the log
+restores it. *Volatile* state, such as waiting requests and pending member IDs, is changed by `decide` and lost with the
+process. If an append fails, the shard discards the machine and replays the log, so nothing is ever rolled back.
 
-No machine waits, reads a clock, or makes a random number. A request that cannot be answered yet is kept as its *ticket*,
-a number that means something to the shell only; each ticket is answered exactly once, by a Reply of the same or of a later
-decision. Time is data: a machine asks for a timer by key and gets a command back when it is due. Work outside is an
-*effect*, a value that says what is wanted (send these markers, allocate a producer id); the shell begins it when everything
-that was applied before is durable, and its result comes back as a command. Effects are lost with the process: what must
-happen in the end is asked for again by `loaded`.
+A machine never waits, reads a clock or generates a random number:
 
-Machines: groups (core/groups), transactions (core/transactions), what share groups have done (core/share_state).
+- It keeps a request that has to wait as a *ticket*, an opaque number from the shard. Each ticket gets exactly one
+  `Reply`, in the same decision or a later one.
+- It sets a timer by key, and receives the timer's command when it is due.
+- It describes external work, such as sending markers, as an *effect*. The shard starts the effect once everything
+  applied before it is committed, and the result arrives as a command. Effects are lost with the process, so `on_loaded`
+  requests again those that must complete.
+
+The machines are in core/groups, core/transactions and core/share_state. Kafka counterparts: CoordinatorShard and
+CoordinatorResult.
 """
 
 from __future__ import annotations
@@ -29,11 +32,10 @@ from pykbroker.core.cluster.image import ClusterImage
 if TYPE_CHECKING:
     from typing_extensions import TypeVar as TypeVarWithDefault
 
-    Answer = TypeVarWithDefault("Answer", default=Any)
+    TicketResult = TypeVarWithDefault("TicketResult", default=Any)
 
-    class Ticket(int, Generic[Answer]):
-        """A request that waits for such an answer, as the shell numbered it. Machines keep and return it, and look no
-        further."""
+    class Ticket(int, Generic[TicketResult]):
+        """The shard's opaque number for a request that waits for a result of this type."""
 else:
     Ticket = int
 
@@ -44,37 +46,37 @@ Result = TypeVar("Result", covariant=True)
 
 
 class AnsweredCommand(Protocol[Result]):
-    """A command that somebody waits for. It says the type of its answer; only the type checker reads that."""
+    """A command with a result. Its one method declares the result's type, for the type checker only."""
 
     def answered_with(self) -> Result: ...
 
 
 class ImageChanged(NamedTuple):
-    """A command that every machine gets: the cluster is another one. deleted_topics: names that the last image still had."""
+    """The command that gives every machine a new metadata image. `deleted_topics` were in the previous image."""
 
     image: ClusterImage
     deleted_topics: frozenset[str] = frozenset()
 
 
 class Expire(NamedTuple):
-    """Time to look for what is so old that nobody needs it any more. It comes later where the clock may be wrong."""
+    """The periodic command to remove expired state. The shard delays it after the wall clock has jumped forward."""
 
 
 EXPIRE_KEY = ("expire",)
-"""Of the timer with that command."""
+"""The key of the `Expire` timer."""
 
 
 class Reply(NamedTuple):
-    """What a ticket gets. The shell holds it back until everything that was applied before it is durable."""
+    """The result for a ticket. The shard withholds it until everything applied before it is committed."""
 
     ticket: Ticket
     result: Any
 
 
 class Timer(NamedTuple):
-    """Give `command` to `decide` after `after_ms` milliseconds. One timer a key: a new one replaces the old one.
+    """A request to pass `command` to `decide` after `after_ms`.
 
-    command None cancels the key's timer.
+    It replaces any timer with the same key. If `command` is None, it only cancels that timer.
     """
 
     key: Hashable
@@ -83,22 +85,25 @@ class Timer(NamedTuple):
 
 
 class Producer(NamedTuple):
-    """Who writes within a transaction."""
+    """The ID and epoch of a transactional producer."""
 
     id: int
     epoch: int
 
 
 class TransactionBatch(NamedTuple, Generic[Record]):
-    """Records that count when their producer's transaction is committed."""
+    """Records that take effect when their producer's transaction commits."""
 
     producer: Producer
     records: tuple[Record, ...]
 
 
 class Marker(NamedTuple):
-    """The end of a producer's transaction in this log. coordinator_epoch: of the transaction coordinator that decided.
-    raises_epoch: the producer's epoch is above that of the records (KIP-1228).
+    """A transaction marker, which commits or aborts a producer's records in this log.
+
+    Attributes:
+        coordinator_epoch: The epoch of the transaction coordinator that decided the outcome.
+        raises_epoch: Whether the marker's producer epoch is higher than that of the records (KIP-1228).
     """
 
     producer: Producer
@@ -108,12 +113,15 @@ class Marker(NamedTuple):
 
 
 class Decision(Generic[Record]):
-    """What follows from one command.
+    """The outcome of one command.
 
-    records: to append, apart from any transaction. batches: of transactions, and their markers; they stand behind `records`
-    in the log, which may refuse them: a decision with one changes nothing else that matters. replies, effects: for when all
-    that is durable. timers: to set or cancel. notes: lines for the log, for the few decisions that a person wants to read
-    about (why a group rebalances).
+    Attributes:
+        records: Non-transactional records to append.
+        batches: Transactional records and markers, appended after `records`. The log may reject them, so a decision
+            that has any must not change other state that matters.
+        replies, effects: Released once the records and batches are committed.
+        timers: Timers to set or cancel.
+        log_messages: Lines for the broker's log, such as the reason for a rebalance.
     """
 
     __slots__ = ("batches", "effects", "notes", "records", "replies", "timers")
@@ -126,96 +134,98 @@ class Decision(Generic[Record]):
         self.timers: list[Timer] = []
         self.notes: list[str] = []
 
-    def reply(self, ticket: Ticket[Answer] | None, result: Answer) -> None:
-        """Answer a ticket; a command of the shell's own (a timer) has none."""
+    def reply(self, ticket: Ticket[TicketResult] | None, result: TicketResult) -> None:
+        """Reply to a ticket. Internal commands, such as those of timers, have none."""
         if ticket is not None:
             self.replies.append(Reply(ticket, result))
 
     def cancel(self, key: Hashable) -> None:
         self.timers.append(Timer(key, 0, None))
 
-    def counts_more_than(self, number: int) -> bool:
-        """Records, or timers."""
+    def counts_more_than(self, limit: int) -> bool:
+        """Return whether the decision has more than `limit` records, or more than `limit` timers."""
         count = len(self.records)
         for batch in self.batches:
             if isinstance(batch, TransactionBatch):
                 count += len(batch.records)
-        return count > number or len(self.timers) > number
+        return count > limit or len(self.timers) > limit
 
-    def portions(self, most: int) -> Iterator[Decision[Record]]:
-        """The same as a row of decisions of so many records or timers. What is for when it is durable comes last."""
-        for at in range(0, len(self.records), most):
-            portion: Decision[Record] = Decision()
-            portion.records = self.records[at : at + most]
-            yield portion
+    def portions(self, max_size: int) -> Iterator[Decision[Record]]:
+        """Split the decision into parts of at most `max_size` records or timers. Replies and effects come last."""
+        for at in range(0, len(self.records), max_size):
+            part: Decision[Record] = Decision()
+            part.records = self.records[at : at + max_size]
+            yield part
         for batch in self.batches:
-            for part in parts_of(batch, most):
-                portion = Decision()
-                portion.batches.append(part)
-                yield portion
-        for at in range(0, len(self.timers), most):
-            portion = Decision()
-            portion.timers = self.timers[at : at + most]
-            yield portion
+            for batch_part in parts_of(batch, max_size):
+                part = Decision()
+                part.batches.append(batch_part)
+                yield part
+        for at in range(0, len(self.timers), max_size):
+            part = Decision()
+            part.timers = self.timers[at : at + max_size]
+            yield part
         last: Decision[Record] = Decision()
         last.replies, last.effects, last.notes = self.replies, self.effects, self.notes
         yield last
 
 
 def parts_of(
-    batch: TransactionBatch[Record] | Marker, most: int
+    batch: TransactionBatch[Record] | Marker, max_size: int
 ) -> Iterator[TransactionBatch[Record] | Marker]:
     if isinstance(batch, Marker):
         yield batch
         return
-    for at in range(0, len(batch.records), most):
-        yield TransactionBatch(batch.producer, batch.records[at : at + most])
+    for at in range(0, len(batch.records), max_size):
+        yield TransactionBatch(batch.producer, batch.records[at : at + max_size])
 
 
 class Machine(Protocol[CommandIn, Record]):
-    """What a shell (server/coordinators/shard.py) needs to know of a machine.
+    """The interface that a shard (server/coordinators/shard.py) needs from a state machine.
 
-    replaces: of each key only the last record counts, as in a log that is compacted: a start gives a machine no other.
+    Attributes:
+        last_record_wins: Whether only the last record of each key matters, as in a compacted log. If so, replay skips
+            the earlier ones.
     """
 
     replaces: bool
 
     def decide(self, command: CommandIn, now_ms: int, ticket: Ticket | None = None) -> Decision[Record]:
-        """What follows from a command. It must be applied before the next command is decided."""
+        """Decide a command. The caller must apply the decision before it passes the next command."""
 
     def only_reads(self, command: CommandIn) -> bool:
-        """Deciding it never gives anything to append, so that it can be asked while the log takes nothing."""
+        """Return whether the command never writes, so that it can run while the log rejects appends."""
 
     def apply(self, record: Record, producer: Producer | None = None) -> None:
-        """Change the durable state by one record; with a producer it counts from that one's marker on."""
+        """Apply one record to the durable state. With `producer`, it takes effect when that producer commits."""
 
     def apply_marker(self, producer: Producer, committed: bool) -> None:
-        """A producer's transaction has ended in this log."""
+        """Commit or abort the producer's pending records."""
 
     def loaded(self, now_ms: int) -> Decision[Record]:
-        """Replay is over: what a new coordinator has to start (timers of the members that it found)."""
+        """Return the timers and effects that a new coordinator has to start after replay."""
 
     def parked(self) -> Iterable[Ticket]:
-        """The tickets that wait, in no order."""
+        """Return the tickets that wait for a reply, in any order."""
 
     def encode(self, record: Record) -> tuple[bytes, bytes | None]:
-        """A record as the key and value to append; a value of None is a tombstone."""
+        """Encode a record as key and value. The value of a tombstone is None."""
 
     def decode(self, key: bytes, value: bytes | None) -> Record | None:
-        """The reverse; None for a record that this machine does not know."""
+        """Decode a record, or return None if its type is unknown."""
 
 
 S = TypeVar("S", bound=Hashable)
 
 
 class IllegalMove(Exception):
-    """A machine was about to leave its table of moves: a bug. Nothing has changed."""
+    """A state transition that the table does not allow, which is a bug. The state is unchanged."""
 
     def __init__(self, what: str, old: object, new: object) -> None:
-        super().__init__(f"{what}: {old} -> {new} is not a legal move")
+        super().__init__(f"{what}: illegal state transition from {old} to {new}")
 
 
-def check_move(moves: Mapping[S, frozenset[S]], what: str, old: S, new: S) -> None:
-    """Raises: IllegalMove if the table has no move from `old` to `new`."""
-    if new not in moves[old]:
+def check_move(transitions: Mapping[S, frozenset[S]], what: str, old: S, new: S) -> None:
+    """Raise `IllegalTransition` unless the table allows the transition from `old` to `new`."""
+    if new not in transitions[old]:
         raise IllegalMove(what, old, new)

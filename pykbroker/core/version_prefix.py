@@ -1,4 +1,4 @@
-"""The int16 before what is written in several versions: before a stored key its kind, before anything else the version."""
+"""The int16 prefix of versioned data: the record type before a stored key, and the version before anything else."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ INT16 = struct.Struct(">h")
 
 
 def prefix(data: bytes) -> int:
-    """Raises: WireError if there is none."""
+    """Return the int16 at the start of `data`. Raise WireError if `data` is too short."""
     if len(data) < INT16.size:
-        raise WireError(f"{len(data)} bytes that have no version")
+        raise WireError(f"the data is too short for a version prefix: {len(data)} bytes")
     number: int = INT16.unpack_from(data)[0]
     return number

@@ -1,6 +1,6 @@
-"""What a transaction coordinator is asked, what it answers, and what it asks for outside: plain values, blind to versions.
+"""Commands, results and effects of the transaction coordinator, independent of API versions.
 
-Times are milliseconds. `producer` is always who the client says that it is. `answered_with` tells the type of the result.
+Times are in milliseconds. In a request, `producer` is the ID and epoch that the client claims to have.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ NOBODY = Producer(-1, -1)
 
 
 class Begin(NamedTuple):
-    """InitProducerId with a transactional id. expected: id and epoch that the client has (KIP-360), if it names any."""
+    """InitProducerId with a transactional ID. `expected` is the client's current ID and epoch, if it sent them (KIP-360)."""
 
     transactional_id: str
     timeout_ms: int
@@ -31,9 +31,10 @@ class ProducerResult(NamedTuple):
 
 
 class AddPartitions(NamedTuple):
-    """AddPartitionsToTxn and AddOffsetsToTxn, and what a leader does for a Produce v12+ (KIP-890).
+    """AddPartitionsToTxn, AddOffsetsToTxn, or the implicit addition for Produce v12+ (KIP-890).
 
-    client_version: of the transaction protocol that the client speaks, as far as the request shows it.
+    Attributes:
+        client_version: The client's transaction protocol version, as far as the request reveals it.
     """
 
     transactional_id: str
@@ -45,7 +46,10 @@ class AddPartitions(NamedTuple):
 
 
 class VerifyPartitions(NamedTuple):
-    """Are these part of the open transaction (KIP-890)? The result is one ErrorCode for all, or one for each of them."""
+    """A check that the partitions belong to the ongoing transaction (KIP-890).
+
+    The result is one error code for the whole request, or one for each partition.
+    """
 
     transactional_id: str
     producer: Producer
@@ -55,7 +59,7 @@ class VerifyPartitions(NamedTuple):
 
 
 class EndTransaction(NamedTuple):
-    """EndTxn. raises_epoch: v5+, each end gives the producer its next epoch (KIP-890)."""
+    """EndTxn. From v5 on `raises_epoch` is set: every commit or abort bumps the producer epoch (KIP-890)."""
 
     transactional_id: str
     producer: Producer
@@ -66,7 +70,7 @@ class EndTransaction(NamedTuple):
 
 
 class Describe(NamedTuple):
-    """The result is None for an unknown id."""
+    """DescribeTransactions for one transactional ID. The result is None if the ID is unknown."""
 
     transactional_id: str
 
@@ -77,17 +81,17 @@ class ListTransactions(NamedTuple):
     def answered_with(self) -> list[Transaction]: ...
 
 
-# --- effects, and what comes of them -----------------------------------------------------------------------------------
+# --- effects and their results -----------------------------------------------------------------------------------------
 
 
 class AllocateProducerId(NamedTuple):
-    """Give this transactional id a producer id that nobody has; ProducerIdAllocated says it."""
+    """An effect that allocates an unused producer ID. It completes with `ProducerIdAllocated`."""
 
     transactional_id: str
 
 
 class ProducerIdAllocated(NamedTuple):
-    """producer_id -1: there was none to be had, for the reason `error`."""
+    """The result of `AllocateProducerId`. On failure, `producer_id` is -1 and `error` is the reason."""
 
     transactional_id: str
     producer_id: int
@@ -95,7 +99,7 @@ class ProducerIdAllocated(NamedTuple):
 
 
 class SendMarkers(NamedTuple):
-    """End the producer's transaction in these partitions, however long it takes; MarkersWritten says when it is done."""
+    """An effect that writes transaction markers, retrying indefinitely. It completes with `MarkersWritten`."""
 
     transactional_id: str
     producer: Producer
@@ -109,11 +113,11 @@ class MarkersWritten(NamedTuple):
     producer: Producer
 
 
-# --- what timers bring back --------------------------------------------------------------------------------------------
+# --- timer commands ----------------------------------------------------------------------------------------------------
 
 
 class TimedOut(NamedTuple):
-    """The producer's transaction that began then has taken longer than its timeout, if it is still open."""
+    """The timeout of the transaction that began at `started_ms`. It is ignored if that transaction has ended."""
 
     transactional_id: str
     producer: Producer
@@ -121,7 +125,7 @@ class TimedOut(NamedTuple):
 
 
 class WriteComplete(NamedTuple):
-    """Which transactions are complete is to be in the log."""
+    """A command that writes the deferred CompleteCommit and CompleteAbort records."""
 
 
 TransactionCommand = (

@@ -1,9 +1,12 @@
-"""Whose a transactional id is now, and whether an end of a transaction is a new one or comes again.
+"""Producer fencing: which producer owns a transactional ID, and whether an EndTxn is new or a retry.
 
-Epochs fence. A producer writes with the epoch that it got; whoever takes the transactional id over gets a higher one, and a
-transaction that its producer left open is aborted in the epoch above its own, so that the producer can write no more.
-Clients of the newer protocol get a new epoch with each transaction, so that no message of the last one can end up in the
-next (KIP-890). Epochs end at 32,766; then a new producer id follows at epoch 0.
+A producer writes with the epoch that it was given, and its successor gets a higher one. If a producer leaves a
+transaction open, the coordinator aborts it in the next epoch, which fences that producer.
+
+With transaction version 2, every transaction has a new epoch, so a delayed message cannot end up in the next
+transaction (KIP-890). After epoch 32,766 the producer gets a new producer ID with epoch 0.
+
+Kafka counterpart: the validation in TransactionCoordinator.
 """
 
 from __future__ import annotations
@@ -14,14 +17,14 @@ from pykbroker.core.transactions.records import NO_ID, Transaction
 from pykbroker.core.transactions.states import DECIDED, IDLE, State
 from wire.errors import ErrorCode
 
-LAST_EPOCH = 2**15 - 2  # of a producer id; the one above is for fencing it
-RAISES_EPOCH = 2  # version of the transaction protocol from which on each end raises the epoch
+LAST_EPOCH = 2**15 - 2  # The next epoch is reserved for fencing the producer ID.
+RAISES_EPOCH = 2  # From this transaction version on, every EndTxn bumps the epoch.
 
 
 def owned(
     transaction: Transaction | None, transactional_id: str, producer: Producer
 ) -> Transaction | ErrorCode:
-    """What is known of a transactional id, if it is this producer's and not about to end."""
+    """Return the transaction if `producer` owns it and it is not being completed, or else the error code."""
     if not transactional_id:
         return ErrorCode.INVALID_REQUEST
     if transaction is None or transaction.producer.id != producer.id:
@@ -32,7 +35,10 @@ def owned(
 
 
 def older_end(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
-    """EndTxn up to v4: a retry names the same epoch, and is told from a new end by the state alone."""
+    """Return the transaction to end, or the result, for EndTxn up to v4.
+
+    A retry has the same epoch as the original, so only the state distinguishes them.
+    """
     transaction = owned(old, command.transactional_id, command.producer)
     if transaction is ErrorCode.CONCURRENT_TRANSACTIONS:
         assert old is not None
@@ -45,29 +51,31 @@ def older_end(command: EndTransaction, old: Transaction | None) -> Transaction |
 
 
 def newer_end(command: EndTransaction, old: Transaction | None) -> Transaction | ProducerResult:
-    """EndTxn v5+ (KIP-890): the present epoch means a new end, the one before a retry of the last.
+    """Return the transaction to end, or the result, for EndTxn v5+ (KIP-890).
 
-    An abort needs no transaction: a client that cannot tell whether it had begun one asks for it.
+    The current epoch means a new request, and the previous epoch a retry. An abort is valid without an ongoing
+    transaction, because a client may not know whether it has begun one.
     """
     if not command.transactional_id:
         return ProducerResult(ErrorCode.INVALID_REQUEST)
     if old is None:
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-    asked, present = command.producer, old.producer
-    ran_out = asked == (old.previous_id, LAST_EPOCH) and present.epoch == 0
-    is_given = present.epoch <= LAST_EPOCH or old.next_id != NO_ID  # else it only fences
-    is_retry = ran_out or (
-        is_given and old.client_version >= RAISES_EPOCH and present.epoch == asked.epoch + 1
+    requested, current = command.producer, old.producer
+    has_new_id = requested == (old.previous_id, LAST_EPOCH) and current.epoch == 0
+    # Otherwise the current epoch was never given to a producer, and only fences.
+    is_issued = current.epoch <= LAST_EPOCH or old.next_id != NO_ID
+    is_retry = has_new_id or (
+        is_issued and old.client_version >= RAISES_EPOCH and current.epoch == requested.epoch + 1
     )
-    if asked.id != present.id and not ran_out:
+    if requested.id != current.id and not has_new_id:
         return ProducerResult(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     if is_retry and old.state in DECIDED:
         return same_end(old, command.committed, ErrorCode.CONCURRENT_TRANSACTIONS)
     if is_retry and old.state in IDLE and old.state is not State.EMPTY:
         return same_end(old, command.committed, ErrorCode.NONE)
-    if asked.epoch != present.epoch or asked.epoch > LAST_EPOCH:
+    if requested.epoch != current.epoch or requested.epoch > LAST_EPOCH:
         return ProducerResult(ErrorCode.PRODUCER_FENCED)
-    # A client may give up its next transaction while the markers of the last one are written.
+    # A client may abort its next transaction while the markers of the previous one are being written.
     if old.state in DECIDED:
         return ProducerResult(ErrorCode.CONCURRENT_TRANSACTIONS)
     if old.state is State.ONGOING or not command.committed:
@@ -76,7 +84,7 @@ def newer_end(command: EndTransaction, old: Transaction | None) -> Transaction |
 
 
 def same_end(old: Transaction, committed: bool, code: ErrorCode) -> ProducerResult:
-    """The answer to an end that comes again: `code` if it is the one that was decided."""
+    """Return the result of a retried EndTxn: `code` if it matches the decided outcome, or else INVALID_TXN_STATE."""
     was_committed = old.state in (State.PREPARE_COMMIT, State.COMPLETE_COMMIT)
     if old.state is State.EMPTY or was_committed != committed:
         return ProducerResult(ErrorCode.INVALID_TXN_STATE)

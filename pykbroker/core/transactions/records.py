@@ -1,7 +1,9 @@
-"""What a transaction coordinator writes into __transaction_state: the whole state of one transactional id at a time.
+"""The records of __transaction_state. Each holds the complete state of one transactional ID.
 
-Key type 0. Values are written as version 1, which Kafka reads since 3.8 and which keeps the producer ids before and after;
-at level 0 of transaction.version as version 0, without them.
+The key has type 0. Values are written in version 1, which Kafka reads since 3.8 and which includes the previous and
+next producer IDs. With transaction.version 0 they are written in version 0, without those IDs.
+
+Kafka counterpart: TransactionLog.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from wire.errors import WireError
 from wire.stored.transaction_log import PartitionsSchema, TransactionLogKey, TransactionLogValue
 
 KEY_KIND = 0
-LATEST = 1  # version of values
+LATEST = 1
 NO_ID = -1
 NO_EPOCH = -1
 NO_TIME = -1
@@ -27,12 +29,15 @@ NO_PARTITIONS: frozenset[TopicPartition] = frozenset()
 
 
 class Transaction(NamedTuple):
-    """A transactional id. Times are ms since the epoch, -1 for none.
+    """The state of a transactional ID. Times are Unix milliseconds, or -1. Kafka counterpart: TransactionMetadata.
 
-    producer: id and epoch that may write now. last_epoch: the epoch before, which a retry of its owner may still name; -1
-    if somebody else took over, and after a restart. previous_id: the producer id before this one's epochs began; next_id:
-    the one that follows when the markers stand, because epochs have run out. client_version: of the transaction protocol
-    that its client speaks; from 2 on each end raises the epoch (KIP-890).
+    Attributes:
+        producer: The ID and epoch that may write now.
+        last_epoch: The previous epoch, which a retry by the owner may still carry. It is -1 after another producer took
+            over, and after a restart.
+        previous_id: The producer ID that was replaced when its epochs were exhausted.
+        next_id: The producer ID that takes over once the markers are written, if the epochs are exhausted.
+        client_version: The client's transaction protocol version. From 2 on, every EndTxn bumps the epoch (KIP-890).
     """
 
     transactional_id: str
@@ -49,7 +54,7 @@ class Transaction(NamedTuple):
 
 
 class Forgotten(NamedTuple):
-    """A tombstone."""
+    """The tombstone of an expired transactional ID."""
 
     transactional_id: str
 
@@ -60,11 +65,13 @@ Record = Transaction | Forgotten
 def encode(record: Record, version: int = LATEST) -> tuple[bytes, bytes | None]:
     if isinstance(record, Forgotten):
         return key_of(record.transactional_id), None
-    name, producer, timeout_ms, state, partitions, started_ms, updated_ms, _, before, after, client = record
+    name, producer, timeout_ms, state, partitions, started_ms, updated_ms, _, previous_id, next_id, client = (
+        record
+    )
     value = new_value(
         producer_id=producer.id,
-        previous_producer_id=before,
-        next_producer_id=after,
+        previous_producer_id=previous_id,
+        next_producer_id=next_id,
         producer_epoch=producer.epoch,
         transaction_timeout_ms=timeout_ms,
         transaction_status=state.number,
@@ -78,17 +85,17 @@ def encode(record: Record, version: int = LATEST) -> tuple[bytes, bytes | None]:
 
 @lru_cache(maxsize=4096)
 def key_of(transactional_id: str) -> bytes:
-    """Remembered, because each change asks."""
+    """Encode the record key. It is cached because every state change needs it."""
     key = TransactionLogKey(transactional_id=transactional_id)
     return b"".join((INT16.pack(KEY_KIND), *TransactionLogKey.build(0, key)))
 
 
 new_value = TransactionLogValue.cls
-new_topic = PartitionsSchema.cls  # called with its name and the indexes
+new_topic = PartitionsSchema.cls  # Takes the topic name and the partition indexes.
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
-    """The reverse; None for a key of another kind. Raises: WireError."""
+    """Decode a record, or return None if its key has another type. Raise WireError if it is malformed."""
     if prefix(key) != KEY_KIND:
         return None
     transactional_id = TransactionLogKey.parse(0, key, INT16.size)[0].transactional_id
@@ -96,7 +103,7 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
         return Forgotten(transactional_id)
     fields, _ = TransactionLogValue.parse(prefix(value), value, INT16.size)
     if fields.transaction_status not in BY_NUMBER:
-        raise WireError(f"there is no transaction state {fields.transaction_status}")
+        raise WireError(f"unknown transaction state {fields.transaction_status}")
     return Transaction(
         transactional_id,
         Producer(fields.producer_id, fields.producer_epoch),
@@ -116,8 +123,8 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
 
 
 def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
-    """The indexes of each topic, in order."""
-    found: dict[str, list[int]] = {}
+    """Group partition indexes by topic, with both sorted."""
+    indexes: dict[str, list[int]] = {}
     for topic, index in partitions:
-        found.setdefault(topic, []).append(index)
-    return {topic: sorted(found[topic]) for topic in sorted(found)}
+        indexes.setdefault(topic, []).append(index)
+    return {topic: sorted(indexes[topic]) for topic in sorted(indexes)}

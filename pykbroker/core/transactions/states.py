@@ -1,7 +1,7 @@
-"""The states of a transactional id and its legal moves (Kafka: TransactionState). docs/transactions.md draws this table.
+"""The states of a transactional ID and their valid transitions. Kafka counterpart: TransactionState.
 
-What each request gets, by state, stands beside the state. Everywhere: an unknown transactional id or another producer id
-(INVALID_PRODUCER_ID_MAPPING) and then another epoch (PRODUCER_FENCED) are found before the state is looked at.
+The comment on each state says how requests are handled in it. Two checks precede the state: an unknown transactional ID
+or a wrong producer ID gets INVALID_PRODUCER_ID_MAPPING, and then a wrong epoch gets PRODUCER_FENCED.
 """
 
 from __future__ import annotations
@@ -10,37 +10,37 @@ from enum import Enum
 
 
 class State(Enum):
-    """The value is (the number in __transaction_state, the name that DescribeTransactions shows)."""
+    """A transaction state, with its number in __transaction_state and its name in DescribeTransactions."""
 
-    # A producer has its id and epoch, and has begun nothing. InitProducerId: the next epoch. Partitions added: Ongoing.
-    # EndTxn: INVALID_TXN_STATE; an abort by EndTxn v5+ is done, and raises the epoch. Forgotten after
-    # transactional.id.expiration.ms.
+    # The producer has an ID and epoch but no transaction. InitProducerId bumps the epoch, and adding partitions leads to
+    # Ongoing. EndTxn gets INVALID_TXN_STATE, except that an abort with v5+ succeeds and bumps the epoch. The ID expires
+    # after transactional.id.expiration.ms.
     EMPTY = 0, "Empty"
 
-    # Partitions have been added. InitProducerId: aborts, and CONCURRENT_TRANSACTIONS. EndTxn: decided. After the producer's
-    # own timeout it is aborted and the producer fenced.
+    # Partitions have been added. EndTxn decides the outcome. InitProducerId aborts the transaction and gets
+    # CONCURRENT_TRANSACTIONS. After the transaction timeout, the coordinator aborts it and fences the producer.
     ONGOING = 1, "Ongoing"
 
-    # Decided, for good: the markers are being written. Everything else: CONCURRENT_TRANSACTIONS, the same EndTxn again too;
-    # the other one INVALID_TXN_STATE.
+    # The outcome is final, and the markers are being written. An EndTxn with the opposite outcome gets INVALID_TXN_STATE.
+    # All other requests, including a retry, get CONCURRENT_TRANSACTIONS.
     PREPARE_COMMIT = 2, "PrepareCommit"
     PREPARE_ABORT = 3, "PrepareAbort"
 
-    # All markers stand. As Empty; the same EndTxn again is answered as the first was.
+    # All markers are written. This is like Empty, except that a retried EndTxn gets the original response.
     COMPLETE_COMMIT = 4, "CompleteCommit"
     COMPLETE_ABORT = 5, "CompleteAbort"
 
-    # Forgotten: a tombstone in the log.
+    # The ID has expired, and the log has a tombstone for it.
     DEAD = 6, "Dead"
 
-    # Kafka's name for a producer that is being fenced; here the abort follows in the same decision, so it is never stored.
+    # Kafka's state while it fences a producer. We abort in the same decision, so we never store it.
     PREPARE_EPOCH_FENCE = 7, "PrepareEpochFence"
 
     def __init__(self, number: int, label: str) -> None:
         self.number = number
         self.label = label
 
-    # Enum's own is a function of Python, and each change of a transaction asks for several.
+    # Enum.__hash__ is written in Python, and every state change hashes several states.
     __hash__ = object.__hash__
 
 
@@ -50,14 +50,14 @@ COMPLETE = frozenset({State.COMPLETE_COMMIT, State.COMPLETE_ABORT})
 IDLE = COMPLETE | {State.EMPTY}
 
 MOVES: dict[State, frozenset[State]] = {
-    # partitions are added; InitProducerId again; an abort without a transaction (KIP-890); expired
+    # Partitions are added; InitProducerId; an abort without a transaction (KIP-890); expiration.
     State.EMPTY: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
-    # more partitions; EndTxn, a timeout or a new producer decides
+    # More partitions are added; EndTxn, a timeout or a new producer decides the outcome.
     State.ONGOING: frozenset({State.ONGOING, State.PREPARE_COMMIT, State.PREPARE_ABORT}),
-    # the markers stand
+    # The markers are written.
     State.PREPARE_COMMIT: frozenset({State.COMPLETE_COMMIT}),
     State.PREPARE_ABORT: frozenset({State.COMPLETE_ABORT}),
-    # as Empty
+    # The same as for Empty.
     State.COMPLETE_COMMIT: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
     State.COMPLETE_ABORT: frozenset({State.ONGOING, State.EMPTY, State.PREPARE_ABORT, State.DEAD}),
     State.DEAD: frozenset(),
@@ -66,7 +66,7 @@ MOVES: dict[State, frozenset[State]] = {
 
 
 def diagram() -> str:
-    """The table as a Mermaid state diagram, for docs/transactions.md."""
+    """Return the transitions as a Mermaid state diagram, for docs/transactions.md."""
     lines = ["stateDiagram-v2", f"    [*] --> {State.EMPTY.label}"]
     shown = [state for state in State if state is not State.PREPARE_EPOCH_FENCE]
     for state in shown:

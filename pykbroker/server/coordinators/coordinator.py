@@ -1,9 +1,10 @@
-"""A coordinator of this broker: a shard for each partition that it leads of the topic that keeps the coordinator's state.
+"""The base of all coordinators: one shard for each partition of the state topic that this broker leads.
 
-What is coordinated (a group, a transactional id) belongs to the partition that its name hashes to, and to the broker that
-leads it. Shards are made when the image says that this broker leads a partition and closed when it no longer does; a shard
-that fails is made anew, from its log. Which machine a shard runs is what distinguishes one coordinator from another:
-groups.py has the one for groups. (Kafka: CoordinatorRuntime)
+A key, such as a group ID or transactional ID, hashes to a partition, whose leader is its coordinator. A shard is
+created when the metadata image makes this broker the leader, and closed when it loses leadership. A failed shard is
+reloaded from its log. Coordinators differ in the state machine that their shards run (see groups.py for one).
+
+Kafka counterpart: CoordinatorRuntime.
 """
 
 from __future__ import annotations
@@ -29,17 +30,21 @@ logger = get_logger(__name__)
 if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
 
-# A shard that failed a moment ago waits before it replays, so that a full disk does not keep the broker replaying.
+# If failures recur within this window, reloading is delayed, so that a full disk does not cause constant replays.
 FAILS_OFTEN_S = 10.0
 RETRY_S = 1.0
 
 
 class Coordinator(Generic[Command, Record]):
-    """Made with the broker, `start`ed with its nursery, told of each new image (`image_changed`).
+    """Owns the shards of one state topic, and routes commands to them.
 
-    topic: keeps the state. make_machine: an empty machine for a partition's shard. partition: finds a partition of this
-    broker by topic and index (Replicas.partition), already opened for the new image. perform: begins an effect of a machine
-    (see Shard). failures: how often a shard had to be made anew.
+    Args:
+        make_machine: Creates an empty state machine for a partition.
+        partition: Looks up a local partition by topic and index. It must already reflect the new image.
+        perform: Starts an effect of a machine (see `Shard`).
+
+    Attributes:
+        failures: The number of times that a shard had to be reloaded.
     """
 
     def __init__(
@@ -64,52 +69,52 @@ class Coordinator(Generic[Command, Record]):
         self._nursery: trio.Nursery | None = None
         self._replaying = trio.Lock()
         self._shards: dict[int, Shard[Command, Record]] = {}
-        self._shut: dict[int, int] = {}  # partitions that are led, but have no log to read: leader epochs
-        self._count = 0  # partitions of the topic; 0: it does not exist
+        self._offline: dict[int, int] = {}  # Leader epochs of led partitions whose log is offline.
+        self._partition_count = 0  # 0 while the topic does not exist.
         self._known_image: ClusterImage | None = None
         self.failures = 0
         self._last_failure = -FAILS_OFTEN_S
 
     def start(self, nursery: trio.Nursery) -> None:
-        """Tasks of the shards run in this nursery, and end when it is cancelled. Call before the first image."""
+        """Set the nursery for the shards' tasks. Call this before the first image."""
         self._nursery = nursery
 
-    # --- which partitions are ours -----------------------------------------------------------------------------------
+    # --- leadership --------------------------------------------------------------------------------------------------
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Follow the image: partitions won and lost; each shard hears of it. To be called after the replicas did."""
+        """Open and close shards for a new image, and pass it to each. Call this after the replicas have applied it."""
         self._known_image = new
         before, after = old.topics.get(self.topic), new.topics.get(self.topic)
         if before is not after:
             self._topic_changed(before, after)
         if self._shards:
-            gone = (
+            deleted = (
                 frozenset() if old.topics is new.topics else frozenset(old.topics.keys() - new.topics.keys())
             )
-            changed: Any = ImageChanged(new, gone)  # which every machine understands
+            changed: Any = ImageChanged(new, deleted)  # Every machine accepts this command.
             for shard in tuple(self._shards.values()):
-                if gone:  # then there may be much to forget
+                if deleted:  # This may write many tombstones.
                     shard.tell_later(changed)
                 else:
                     shard.tell(changed)
 
     def _topic_changed(self, before: TopicImage | None, after: TopicImage | None) -> None:
         if after is None or before is None or before.topic_id != after.topic_id:
-            for index in (*self._shards, *self._shut):
+            for index in (*self._shards, *self._offline):
                 self.resigned(index)
-            # Kafka keeps to the number that it found first: with another one, most groups would be elsewhere.
-            self._count = 0 if after is None else len(after.partitions)
+            # Like Kafka, keep the first partition count. Another count would move most keys to other partitions.
+            self._partition_count = 0 if after is None else len(after.partitions)
         led = {}
         for each in () if after is None else after.partitions:
             if each.leader == self._broker_id:
                 led[each.index] = each.leader_epoch
-        for index in [index for index in (*self._shards, *self._shut) if index not in led]:
+        for index in [index for index in (*self._shards, *self._offline) if index not in led]:
             self.resigned(index)
         for index, epoch in led.items():
             self.elected(index, epoch)
 
     def elected(self, index: int, epoch: int) -> None:
-        """This broker leads a partition now: load its groups."""
+        """Load the shard of a partition that this broker now leads."""
         shard = self._shards.get(index)
         if shard is not None:
             if shard.epoch >= epoch:
@@ -118,26 +123,28 @@ class Coordinator(Generic[Command, Record]):
         self._try_to_open(index, epoch)
 
     def resigned(self, index: int) -> None:
-        """This broker leads a partition no longer."""
-        self._shut.pop(index, None)
+        """Unload the shard of a partition that this broker no longer leads."""
+        self._offline.pop(index, None)
         shard = self._shards.pop(index, None)
         if shard is not None:
             shard.close()
 
     def _try_to_open(self, index: int, epoch: int, delay_s: float = 0.0) -> None:
-        """A partition whose log is shut keeps no other from being loaded; who asks for it has it tried again."""
+        """Open a shard. If its log is offline, leave it for the next request to retry, so that other shards still load."""
         try:
             self._open(index, epoch, delay_s)
         except ApiError as error:
             self._shards.pop(index, None)
-            if index not in self._shut and error.code == ErrorCode.KAFKA_STORAGE_ERROR:
-                logger.error("%s-%d cannot be loaded: %s", self.topic, index, error.message)
-            self._shut[index] = epoch
+            if index not in self._offline and error.code == ErrorCode.KAFKA_STORAGE_ERROR:
+                logger.error(
+                    "Cannot load the coordinator state from %s-%d: %s", self.topic, index, error.message
+                )
+            self._offline[index] = epoch
         else:
-            self._shut.pop(index, None)
+            self._offline.pop(index, None)
 
     def _open(self, index: int, epoch: int, delay_s: float = 0.0) -> None:
-        assert self._nursery is not None, "start() comes first"
+        assert self._nursery is not None, "start() must be called first"
         partition = self._partition(self.topic, index)
         shard = self._shards[index] = Shard(
             f"{self.topic}-{index}",
@@ -154,8 +161,8 @@ class Coordinator(Generic[Command, Record]):
         )
         shard.open(self._replaying, delay_s)
         if self._known_image is not None:
-            seen: Any = ImageChanged(self._known_image)  # the next one may be long in coming
-            shard.tell(seen)
+            changed: Any = ImageChanged(self._known_image)  # The next image may not come soon.
+            shard.tell(changed)
 
     def _shard_failed(self, index: int, failed: Shard[Command, Record]) -> None:
         if self._shards.get(index) is failed:
@@ -171,59 +178,59 @@ class Coordinator(Generic[Command, Record]):
     # --- requests ----------------------------------------------------------------------------------------------------
 
     def partition_for(self, key: str) -> int:
-        """Which partition of the topic the key (a group's id, a transactional id) belongs to; -1 while there is no topic."""
-        return partition_of(key, self._count) if self._count else -1
+        """Return the partition that a key hashes to, or -1 while the topic does not exist."""
+        return partition_of(key, self._partition_count) if self._partition_count else -1
 
     def shard_for(self, key: str) -> Shard[Command, Record]:
-        """Raises: ApiError NOT_COORDINATOR."""
+        """Return the shard for a key, or raise ApiError with NOT_COORDINATOR."""
         return self.shard_at(self.partition_for(key))
 
     def shard_at(self, index: int) -> Shard[Command, Record]:
-        """Of one partition of the topic. Raises: ApiError NOT_COORDINATOR."""
+        """Return the shard of a partition, or raise ApiError with NOT_COORDINATOR."""
         shard = self._shards.get(index)
-        if shard is None and index in self._shut:
-            self._try_to_open(index, self._shut[index])
+        if shard is None and index in self._offline:
+            self._try_to_open(index, self._offline[index])
             shard = self._shards.get(index)
         if shard is None:
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"this broker does not lead {self.topic}-{index}")
         if shard.state is ShardState.CLOSED:
-            # Its log could not be read; it may be by now.
+            # Loading failed earlier, but the log may be readable by now.
             self._reopen(index, shard.epoch)
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"{shard.name} could not be loaded")
         if shard.may_be_deposed():
-            # Whatever is written is safe, but many answers need no write: who is fenced, which offset is committed.
+            # Writes would be safe, but reads could be stale, such as a committed offset or whether a member is fenced.
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"another broker may lead {shard.name} by now")
         return shard
 
     def post(self, key: str, command: AnsweredCommand[Result]) -> Pending[Result] | Early[Result]:
-        """Ask the key's shard; often the answer is there at once.
+        """Pass a command to the key's shard. The returned result is often complete already.
 
-        Raises: ApiError NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE; waiting for it also COORDINATOR_LOAD_IN_PROGRESS.
+        Raises:
+            ApiError: NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE. Waiting for the result may also raise
+                COORDINATOR_LOAD_IN_PROGRESS.
         """
         return self.shard_for(key).post(command)
 
     async def submit(self, key: str, command: AnsweredCommand[Result]) -> Result:
-        """Ask the key's shard and wait for the answer.
-
-        Raises: ApiError as `post`.
-        """
+        """Pass a command to the key's shard and wait for its result. The errors are those of `post`."""
         pending = self.post(key, command)
         return pending.result if pending.is_answered else await pending.wait()
 
     async def submit_to_all(self, command: AnsweredCommand[Result]) -> list[Result]:
-        """Ask every shard of this broker; the answers by partition.
+        """Pass a command to every local shard, and return the results in partition order.
 
-        Raises: ApiError COORDINATOR_LOAD_IN_PROGRESS if one is still loading, NOT_COORDINATOR.
+        Raises:
+            ApiError: NOT_COORDINATOR, or COORDINATOR_LOAD_IN_PROGRESS if a shard is still loading.
         """
         shards = [shard for _, shard in sorted(self._shards.items()) if shard.state is not ShardState.CLOSED]
         pendings = [shard.post(command) for shard in shards]
         return [pending.result if pending.is_answered else await pending.wait() for pending in pendings]
 
-    def postpone(self, seconds: float, is_meant: Callable[[Any], bool]) -> None:
-        """A test moves the clock, and whoever is waited for with such a command is not to be late by that."""
+    def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
+        """Delay the timers whose command matches, so that they do not fire when a test advances the clock."""
         for shard in self._shards.values():
-            shard.postpone(seconds, is_meant)
+            shard.postpone(seconds, matches)
 
     def loaded_machines(self) -> list[Machine[Command, Record]]:
-        """Of the shards that serve."""
+        """Return the state machines of the active shards."""
         return [shard.machine for shard in self._shards.values() if shard.state is ShardState.ACTIVE]

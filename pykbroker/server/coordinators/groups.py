@@ -1,6 +1,6 @@
-"""The group coordinator of this broker: machines of core/groups over the partitions of __consumer_offsets.
+"""This broker's group coordinator, which runs core/groups on the partitions of __consumer_offsets.
 
-(Kafka: GroupCoordinatorService)
+Kafka counterpart: GroupCoordinatorService.
 """
 
 from __future__ import annotations
@@ -38,12 +38,15 @@ if TYPE_CHECKING:
     Base = Coordinator[GroupCommand, Record]
     GroupShard = Shard[GroupCommand, Record]
 else:
-    Base = Coordinator  # a start does not import what it is made for
+    Base = Coordinator  # Startup does not import the type arguments.
 
 
 class GroupCoordinator(Base):
-    """rules: the limits of groups, as the broker's settings have them. threads: for what takes long. share_states: keep what
-    share groups have done with partitions.
+    """The coordinator of groups and their offsets.
+
+    Args:
+        threads: Runs expensive decisions.
+        share_states: Returns the client of the share coordinators.
     """
 
     def __init__(
@@ -62,7 +65,7 @@ class GroupCoordinator(Base):
         )
 
         def make_machine(partition: Partition) -> GroupMachine:
-            from pykbroker.core.groups.machine import GroupMachine  # nothing that a start should pay for
+            from pykbroker.core.groups.machine import GroupMachine  # Lazy, to keep startup fast.
 
             return GroupMachine(
                 rules._replace(max_batch_bytes=lambda: partition.settings.largest_batch_bytes)
@@ -78,7 +81,7 @@ class GroupCoordinator(Base):
 
     @property
     def patterns(self) -> TopicPatterns:
-        """Of what consumers subscribe to."""
+        """The matcher for regular expression subscriptions."""
         if self._patterns is None:
             from pykbroker.server.coordinators.topic_patterns import TopicPatterns
 
@@ -86,17 +89,17 @@ class GroupCoordinator(Base):
         return self._patterns
 
     def machines(self) -> list[GroupMachine]:
-        """What they know of groups is to be read at once, or copied: it changes."""
+        """Return the loaded state machines. Their state changes, so read or copy it before the next await."""
         machines: list[Any] = self.loaded_machines()
         return machines
 
     @property
     def internal_topics(self) -> InternalTopics:
-        """Of applications of Kafka Streams."""
+        """The creator of internal topics for Kafka Streams applications."""
         if self._internal_topics is None:
             from pykbroker.server.coordinators.streams_topics import InternalTopics
 
-            assert self._nursery is not None, "start() comes first"
+            assert self._nursery is not None, "start() must be called first"
             self._internal_topics = InternalTopics(self._nursery, self._clock)
         return self._internal_topics
 
@@ -106,28 +109,32 @@ class GroupCoordinator(Base):
 
         assert self._nursery is not None
         if isinstance(effect, MatchTopics):
-            self._nursery.start_soon(self._match, shard, effect)
+            self._nursery.start_soon(self._match_topics, shard, effect)
         elif isinstance(effect, LongDecision):
-            self._nursery.start_soon(self._decide, shard, effect)
+            self._nursery.start_soon(self._run_offloaded, shard, effect)
         else:
             assert self._share_states is not None
             from pykbroker.server.coordinators.share_effects import perform
 
             self._nursery.start_soon(perform, shard, self._share_states(), effect)
 
-    async def _decide(self, shard: GroupShard, decision: LongDecision) -> None:
+    async def _run_offloaded(self, shard: GroupShard, decision: LongDecision) -> None:
         from pykbroker.core.groups.decisions import decide, failed
 
         try:
-            decided = await self._threads.run(decide, decision)
+            result = await self._threads.run(decide, decision)
         except Exception as error:
-            logger.error("the group %s cannot go on", decision.command.group_id, exc_info=error)
-            decided = failed(decision, ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
-        shard.tell(decided)
+            logger.error(
+                "Unexpected error while updating group %s", decision.command.group_id, exc_info=error
+            )
+            result = failed(decision, ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
+        shard.tell(result)
 
-    async def _match(self, shard: GroupShard, effect: MatchTopics) -> None:
+    async def _match_topics(self, shard: GroupShard, effect: MatchTopics) -> None:
         from pykbroker.core.groups.consumer.commands import TopicsMatched
 
-        group_id, patterns, image, sees = effect
-        matches = {pattern: await self.patterns.match(pattern, image.topics, sees) for pattern in patterns}
+        group_id, patterns, image, can_describe = effect
+        matches = {
+            pattern: await self.patterns.match(pattern, image.topics, can_describe) for pattern in patterns
+        }
         shard.tell(TopicsMatched(group_id, matches, image))

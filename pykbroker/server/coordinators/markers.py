@@ -1,16 +1,18 @@
-"""Writing the markers that end a transaction, in each of its partitions, until they stand.
+"""Writes the markers that end a transaction to each of its partitions.
 
-What was decided has to happen: a marker is tried again until its partition has taken and replicated it, or the partition is
-gone with its topic. Partitions that this broker leads get theirs at once, in the call itself, so that with one broker a
-transaction is complete before its producer hears of the end. For others a task goes on asking their leaders, and for
-transactions of very many partitions, whose markers are written in turns with everybody else.
+A decided transaction must complete, so a marker is retried until it is replicated or its topic is deleted. Where
+possible, markers for local partitions are written synchronously, so on a single broker a transaction is complete before
+the producer gets its response. A background task handles the other partitions, and transactions with so many partitions
+that it has to yield in between.
 
-Who writes in turns may be replaced in between: a coordinator that was closed and made anew has the same epoch as before, and
-begins with all markers again. A marker that came later still would end the producer's next transaction. So whoever goes on
-after a pause asks first whether it is still its business.
+That task's shard may be replaced while it waits. The reloaded shard has the same coordinator epoch and writes all
+markers again, so a marker from the old task could arrive late and end the producer's next transaction. The task
+therefore checks `is_current` after every pause.
 
-A partition of __consumer_offsets is written by its own coordinator, so that the offsets that the transaction committed count
-from there on. (Kafka: TransactionMarkerChannelManager)
+A marker for __consumer_offsets goes through the group coordinator, so that the transaction's offsets take effect with
+it.
+
+Kafka counterpart: TransactionMarkerChannelManager.
 """
 
 from __future__ import annotations
@@ -36,16 +38,16 @@ from wire.records.markers import EndMarker
 
 logger = get_logger(__name__)
 
-RETRY_S = 0.02  # the first pause; each further one is twice as long
+RETRY_S = 0.02  # It doubles with each retry.
 LONGEST_RETRY_S = 1.0
-AT_ONCE = 50  # markers that are written before others have their turn
-IN_A_ROW = 10  # of those that are written in turns with others: a pause costs as much as one or two
+AT_ONCE = 50  # A transaction with more partitions is handled by the background task.
+IN_A_ROW = 10  # A yield costs as much as one or two markers.
 LOOKED_AT_IN_A_ROW = 250
-ASKED_AT_ONCE = 2_500  # of another broker, in one request
+ASKED_AT_ONCE = 2_500
 
 
 class Ending(NamedTuple):
-    """The end of one producer's transaction, as all its partitions are told."""
+    """The marker that ends one producer's transaction in all its partitions."""
 
     producer: Producer
     end: EndMarker
@@ -53,7 +55,7 @@ class Ending(NamedTuple):
 
     @property
     def raises_epoch(self) -> bool:
-        """The markers come in the epoch above that of the records."""
+        """Whether the marker's producer epoch is higher than that of the records."""
         return self.transaction_version >= RAISES_EPOCH
 
 
@@ -61,10 +63,10 @@ Codes = dict[TopicPartition, ErrorCode]
 
 
 class Remote(Protocol):
-    """Asks another broker to write markers (WriteTxnMarkers); the code for each partition. Raises: ApiError, OSError."""
+    """Sends WriteTxnMarkers to another broker and returns each partition's error code. May raise ApiError or OSError."""
 
     def __call__(
-        self, broker_id: int, ending: Ending, partitions: Iterable[TopicPartition], /
+        self, broker_id: int, marker: Ending, partitions: Iterable[TopicPartition], /
     ) -> Awaitable[Codes]: ...
 
 
@@ -73,8 +75,12 @@ def always() -> bool:
 
 
 class Markers:
-    """partition: finds a partition of this broker. groups: the coordinator of __consumer_offsets' partitions here.
-    ending: told of each producer whose transaction is ended here, before it is. turns: with whom it takes turns.
+    """Writes transaction markers to local and remote partitions.
+
+    Args:
+        partition: Looks up a local partition.
+        groups: This broker's group coordinator.
+        before_marker: Called with the producer ID before its markers are written locally.
     """
 
     def __init__(
@@ -84,7 +90,7 @@ class Markers:
         partition: Callable[[str, int], Partition],
         groups: Coordinator,  # type: ignore[type-arg]
         remote: Remote,
-        ending: Callable[[int], None],
+        before_marker: Callable[[int], None],
         turns: Turns,
     ) -> None:
         self._broker_id = broker_id
@@ -92,97 +98,97 @@ class Markers:
         self._partition = partition
         self._groups = groups
         self._remote = remote
-        self._ending = ending
+        self._before_marker = before_marker
         self._turns = turns
 
     def write_at_once(
-        self, ending: Ending, partitions: Collection[TopicPartition]
+        self, marker: Ending, partitions: Collection[TopicPartition]
     ) -> Collection[TopicPartition]:
-        """What can be written without waiting is; the partitions that are left."""
+        """Write the markers that need no waiting, and return the remaining partitions."""
         if len(partitions) > AT_ONCE:
             return partitions
-        self._ending(ending.producer.id)
-        return [each for each in partitions if not self._is_written_at_once(ending, each)]
+        self._before_marker(marker.producer.id)
+        return [each for each in partitions if not self._try_write_inline(marker, each)]
 
-    def _is_written_at_once(self, ending: Ending, partition: TopicPartition) -> bool:
+    def _try_write_inline(self, marker: Ending, partition: TopicPartition) -> bool:
         topic, index = partition
         try:
-            here = self._partition(topic, index)
-            if here.followers is not None or here.flush_messages:
+            local = self._partition(topic, index)
+            if local.followers is not None or local.flush_messages:
                 return False
             if topic == OFFSETS_TOPIC:
-                pending = self._groups.shard_at(index).post(end_of_offsets(ending))
+                pending = self._groups.shard_at(index).post(end_of_offsets(marker))
                 return pending.is_answered and pending.result is ErrorCode.NONE
-            here.append_marker(ending.end, *ending.producer, ending.raises_epoch)
+            local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
         except (ApiError, OSError):
             return False
         return True
 
     async def write(
-        self, ending: Ending, partitions: Iterable[TopicPartition], is_ours: Callable[[], bool]
+        self, marker: Ending, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
     ) -> None:
-        """Return when all markers stand, or when they are another coordinator's business."""
-        left, pause_s = partitions, RETRY_S
-        while (left := await self._try(ending, left, is_ours)) and is_ours():
-            await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, LONGEST_RETRY_S)
+        """Retry until all markers are replicated, or another coordinator is responsible for them."""
+        remaining, backoff_s = partitions, RETRY_S
+        while (remaining := await self._send_to_leaders(marker, remaining, is_current)) and is_current():
+            await trio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, LONGEST_RETRY_S)
 
-    async def _try(
-        self, ending: Ending, partitions: Iterable[TopicPartition], is_ours: Callable[[], bool]
+    async def _send_to_leaders(
+        self, marker: Ending, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
     ) -> list[TopicPartition]:
-        """Ask every partition's leader once; those that have to be asked again."""
+        """Send the marker once to each partition's leader, and return the partitions to retry."""
         image = self._image()
         by_leader: dict[int, list[TopicPartition]] = {}
         for number, (topic, index) in enumerate(partitions):
             if not number % LOOKED_AT_IN_A_ROW:
                 await self._turns.others()
             state = image.partition(topic, index)
-            if state is not None:  # else it went with its topic
+            if state is not None:  # Otherwise the topic was deleted.
                 by_leader.setdefault(state.leader, []).append((topic, index))
-        again: list[TopicPartition] = []
+        to_retry: list[TopicPartition] = []
 
-        async def ask(leader: int, asked: list[TopicPartition]) -> None:
+        async def send(leader: int, batch: list[TopicPartition]) -> None:
             codes: Codes = {}
             try:
                 if leader == self._broker_id:
-                    codes = await self.write_here(ending, asked, is_ours)
+                    codes = await self.write_here(marker, batch, is_current)
                 elif leader >= 0:
-                    for at in range(0, len(asked), ASKED_AT_ONCE):
-                        if is_ours():
-                            codes |= await self._remote(leader, ending, asked[at : at + ASKED_AT_ONCE])
+                    for at in range(0, len(batch), ASKED_AT_ONCE):
+                        if is_current():
+                            codes |= await self._remote(leader, marker, batch[at : at + ASKED_AT_ONCE])
             except (ApiError, OSError) as error:
-                logger.debug("broker %d cannot write markers now: %s", leader, error)
-            for number, each in enumerate(asked):
+                logger.debug("Cannot write transaction markers on broker %d; will retry: %s", leader, error)
+            for number, each in enumerate(batch):
                 if not number % LOOKED_AT_IN_A_ROW:
                     await self._turns.others()
-                if not is_settled(each, codes.get(each), ending):
-                    again.append(each)
+                if not is_settled(each, codes.get(each), marker):
+                    to_retry.append(each)
 
         async with trio.open_nursery() as nursery:
-            for leader, asked in by_leader.items():
-                nursery.start_soon(ask, leader, asked)
-        return again
+            for leader, batch in by_leader.items():
+                nursery.start_soon(send, leader, batch)
+        return to_retry
 
     async def write_here(
         self,
-        ending: Ending,
+        marker: Ending,
         partitions: Iterable[TopicPartition],
-        is_ours: Callable[[], bool] = always,
+        is_current: Callable[[], bool] = always,
     ) -> Codes:
-        """WriteTxnMarkers: write them to partitions that this broker leads, and wait until they are replicated.
+        """Write the markers to local partitions and wait until they are replicated, as for WriteTxnMarkers.
 
-        is_ours: asked after each pause; what comes after a no is not written.
+        Stop writing if `is_current` returns False after a pause.
         """
         codes: Codes = {}
         waiting: list[tuple[TopicPartition, Callable[[], Awaitable[ErrorCode]]]] = []
         for number, each in enumerate(partitions):
             if not number % IN_A_ROW:
                 await self._turns.others()
-                if not is_ours():
+                if not is_current():
                     break
-                self._ending(ending.producer.id)  # each time: others may have asked meanwhile
+                self._before_marker(marker.producer.id)  # New verifications may have begun during the pause.
             try:
-                waiting.append((each, self._begin(ending, each)))
+                waiting.append((each, self._append(marker, each)))
             except (ApiError, OSError) as error:
                 codes[each] = code_of(error)
         for number, (each, replicated) in enumerate(waiting):
@@ -194,32 +200,32 @@ class Markers:
                 codes[each] = code_of(error)
         return codes
 
-    def _begin(self, ending: Ending, partition: TopicPartition) -> Callable[[], Awaitable[ErrorCode]]:
-        """Write one; what is returned waits. Raises, either of them: ApiError, OSError."""
+    def _append(self, marker: Ending, partition: TopicPartition) -> Callable[[], Awaitable[ErrorCode]]:
+        """Append one marker, and return a function that waits for its replication. Both may raise ApiError or OSError."""
         topic, index = partition
         if topic == OFFSETS_TOPIC:
-            pending = self._groups.shard_at(index).post(end_of_offsets(ending))
+            pending = self._groups.shard_at(index).post(end_of_offsets(marker))
 
-            async def answered() -> ErrorCode:
+            async def wait_for_coordinator() -> ErrorCode:
                 code: ErrorCode = pending.result if pending.is_answered else await pending.wait()
                 return code
 
-            return answered
-        here = self._partition(topic, index)
-        upto = here.append_marker(ending.end, *ending.producer, ending.raises_epoch)
-        cuts = here.log.cuts
+            return wait_for_coordinator
+        local = self._partition(topic, index)
+        end_offset = local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
+        truncations = local.log.cuts
 
         async def replicated() -> ErrorCode:
-            await here.wait_high_watermark(upto, cuts)
+            await local.wait_high_watermark(end_offset, truncations)
             return ErrorCode.NONE
 
         return replicated
 
 
-def end_of_offsets(ending: Ending) -> EndGroupTransaction:
-    """The same, for the coordinator of a group's partition."""
+def end_of_offsets(marker: Ending) -> EndGroupTransaction:
+    """Convert the marker to a command for the group coordinator."""
     return EndGroupTransaction(
-        ending.producer, ending.end.committed, ending.end.coordinator_epoch, ending.raises_epoch
+        marker.producer, marker.end.committed, marker.end.coordinator_epoch, marker.raises_epoch
     )
 
 
@@ -227,11 +233,14 @@ def code_of(error: ApiError | OSError) -> ErrorCode:
     return error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def is_settled(partition: TopicPartition, code: ErrorCode | None, ending: Ending) -> bool:
-    """Nothing is left to do: the marker stands, or a later epoch has ended the transaction already."""
+def is_settled(partition: TopicPartition, code: ErrorCode | None, marker: Ending) -> bool:
+    """Return whether the marker needs no retry: it is written, or a later epoch has ended the transaction."""
     if code in (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.TRANSACTION_COORDINATOR_FENCED):
         logger.info(
-            "%s-%d has the end of a later epoch than that of producer %d-%d", *partition, *ending.producer
+            "Skipping the transaction marker for %s-%d (producer ID %d, epoch %d): a later epoch has fenced it (%s)",
+            *partition,
+            *marker.producer,
+            code.name,
         )
         return True
     return code is ErrorCode.NONE

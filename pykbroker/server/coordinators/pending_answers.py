@@ -1,4 +1,4 @@
-"""The answer of a request to a coordinator shard, as its handler holds it: there already, or to be waited for."""
+"""The future result of a request to a coordinator shard."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from wire.errors import ErrorCode
 
 Result = TypeVar("Result")
 
-# How long a request waits for a shard that is being loaded before it is told to come back. Most logs are replayed in less,
-# and not every client does come back (librdkafka's admin calls do not).
+# How long a request waits for a loading shard before it gets COORDINATOR_LOAD_IN_PROGRESS. Most logs load faster, and
+# some clients do not retry, such as librdkafka's admin client.
 LOAD_PATIENCE_S = 2.0
 
 
 class Pending(Generic[Result]):
-    """A request's answer: there already, or to be waited for. forget: nobody waits for the ticket any more."""
+    """The result of a request, which may be complete already. `abandon` is called when the caller stops waiting."""
 
-    __slots__ = ("_error", "_event", "_forget", "_result", "_ticket", "is_answered")
+    __slots__ = ("_abandon", "_error", "_event", "_result", "_ticket", "is_answered")
 
-    def __init__(self, forget: Callable[[Ticket], None], ticket: Ticket) -> None:
-        self._forget = forget
+    def __init__(self, abandon: Callable[[Ticket], None], ticket: Ticket) -> None:
+        self._abandon = abandon
         self._ticket = ticket
         self._event: trio.Event | None = None
         self._result: Result | None = None
@@ -33,23 +33,20 @@ class Pending(Generic[Result]):
 
     @property
     def result(self) -> Result:
-        """Raises: ApiError NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE."""
+        """The result. A failed request raises ApiError with NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE."""
         assert self.is_answered
         if self._error is not None:
             raise self._error
         return self._result  # type: ignore[return-value]
 
     async def wait(self) -> Result:
-        """The answer. Who is cancelled here is forgotten; the machine answers into the void.
-
-        Raises: ApiError NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE.
-        """
+        """Wait for `result`. If the caller is cancelled, the machine's reply is discarded."""
         if not self.is_answered:
             self._event = trio.Event()
             try:
                 await self._event.wait()
             finally:
-                self._forget(self._ticket)
+                self._abandon(self._ticket)
         return self.result
 
     def settle(self, result: Any, error: ApiError | None = None) -> None:
@@ -61,7 +58,7 @@ class Pending(Generic[Result]):
 
 
 class LoadingShard(Protocol):
-    """The part of a shard that is needed here."""
+    """The part of `Shard` that `PendingLoad` uses."""
 
     name: str
     loading_ended: trio.Event
@@ -72,7 +69,7 @@ class LoadingShard(Protocol):
 
 
 class Early(Generic[Result]):
-    """The answer of a request that came while the shard was being loaded; it is put to the machine after that."""
+    """The result of a request that arrived during loading. `wait` submits the command once the shard is loaded."""
 
     __slots__ = ("_command", "_shard")
     is_answered = False
@@ -83,10 +80,10 @@ class Early(Generic[Result]):
 
     @property
     def result(self) -> Result:
-        raise AssertionError("not answered yet")
+        raise AssertionError("the result is not available yet")
 
     async def wait(self) -> Result:
-        """Raises: ApiError COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR."""
+        """Wait for the shard and then for the result. Raise COORDINATOR_LOAD_IN_PROGRESS if loading takes too long."""
         with trio.move_on_after(LOAD_PATIENCE_S):
             await self._shard.loading_ended.wait()
         if self._shard.is_loading:

@@ -1,28 +1,29 @@
-"""One coordinator shard: a machine, the partition that keeps its records, and the requests that wait.
+"""A coordinator shard: a state machine, the partition that stores its records, and the waiting requests.
 
-Theory of operation. A *turn* is synchronous: decide a command, apply its records at once so that the next command sees
-them, append the records of all commands of the turn, as one batch where no transaction is among them, and hold every reply,
-also of a command that wrote nothing, and every effect until the high watermark has passed what was applied before it. With
-no await inside, a turn needs no lock.
+The shard works in *turns*. A turn decides commands, applies their records at once so that the next command sees them,
+and appends the records together, as one batch unless some are transactional. It contains no await, so it needs no lock.
+Every reply and effect is withheld until the high watermark has passed everything applied before it, even if its own
+command wrote nothing.
 
-While nothing is in flight a request takes its turn where it stands, in the task of its own connection, and is answered
-without a switch of tasks: a heartbeat costs a function call. While an append is being replicated, requests gather in the
-mailbox and take the next turn together. That, and timers, is what the shard's own task is for; it is started when there is
-something to wait for and ends when there is not, so that a partition without groups costs nothing.
+While no append is in flight, a request runs its turn in its connection's task, so a heartbeat costs one function call.
+While an append is being replicated, requests queue up and share the next turn. The shard's background task runs those
+turns and the timers. It exists only while there is work or a timer, so an unused partition costs nothing.
 
-Nobody waits for what takes long. A decision with very many records (the offsets of thousands of partitions, the tombstones
-of a topic that many groups have read) is applied and written by the shard's own task, portion by portion, while other tasks
-have their turn; requests to this shard gather meanwhile, as they do during replication. Timers that are due together, and
-the effects of many decisions, are taken a few at a time as well (machine/turns.py).
+The shard does not block the event loop. The background task applies and writes a large decision in parts, and yields
+between them while requests to this shard queue up. Examples are the offsets of thousands of partitions, or the
+tombstones for a topic that many groups read. Due timers and effects also run a few at a time (machine/turns.py).
 
-While the partition has fewer in-sync replicas than min.insync.replicas, commands that may write are refused before they are
-decided, with COORDINATOR_NOT_AVAILABLE, and those that nobody waits for are put off. Where replication takes too long, those
-who wait get the same answer; what was appended stays, in the log and in the machine.
+Failures:
 
-If an append fails otherwise, what the machine knows and what is in the log may differ. Nothing is undone: all that wait are
-answered NOT_COORDINATOR, the shard is closed, and its owner makes a new one, which replays the log. The same follows from a
-bug in the machine, after one traceback. A bug while the shard is being loaded closes it, and the next request has it tried
-again.
+- Below min.insync.replicas, commands that may write fail with COORDINATOR_NOT_AVAILABLE before they are decided.
+  Internal commands are deferred instead.
+- If replication times out, the waiting requests get the same error. Their records remain in the log and the machine.
+- If an append fails otherwise, the machine and the log may differ. Nothing is rolled back: waiting requests get
+  NOT_COORDINATOR, the shard closes, and its owner creates a new one that replays the log. A bug in the machine has the
+  same result, and logs one traceback.
+- A bug during loading closes the shard, and the next request triggers another attempt.
+
+Kafka counterpart: CoordinatorRuntime.CoordinatorContext.
 """
 
 from __future__ import annotations
@@ -64,31 +65,35 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-# Requests that may wait while an append is replicated; a client that is refused asks again a little later.
-MAX_MAIL = 10_000
+# The limit of requests that wait while an append is replicated. Rejected clients retry.
+MAX_QUEUED_REQUESTS = 10_000
 
-# What is done before others have their turn.
+# How much work the shard does before it yields to other tasks.
 MAIL_AT_ONCE = 500
 TIMERS_AT_ONCE = 10
-EFFECTS_AT_ONCE = 2  # a request may need two to be done at its end: a producer id, then markers
-RECORDS_AT_ONCE = 200  # of one decision
-ANSWERED_AT_ONCE = 50  # requests: Trio runs all whose answer is there before it looks at the sockets
+EFFECTS_AT_ONCE = 2  # One request may need two effects: a producer ID, then markers.
+RECORDS_AT_ONCE = 200  # Records of one decision.
+ANSWERED_AT_ONCE = 50  # Trio runs every woken request before it polls the sockets again.
 
-PUT_OFF = "put off"  # key and command of the timer that brings back what was put off
-PROBE_S = 10.0  # after which a log is tried again whose disk took no writes
+PUT_OFF = "put off"  # The key and command of the timer that retries deferred commands.
+PROBE_S = 10.0  # The delay before writing again to a log whose disk failed.
 PUT_OFF_S = 1.0
-OLD_LATER_S = 60.0  # before it is looked again for what is old, after the clock was set forward
+OLD_LATER_S = 60.0  # The delay of `Expire` after the wall clock has jumped forward.
 
 
 class ShardState(Enum):
-    LOADING = "loading"  # replays its log; requests wait a little, then get COORDINATOR_LOAD_IN_PROGRESS
-    ACTIVE = "active"  # serves
-    CLOSED = "closed"  # has failed, or the partition is led elsewhere; requests get NOT_COORDINATOR
+    LOADING = "loading"  # Replaying the log. Requests wait briefly, then get COORDINATOR_LOAD_IN_PROGRESS.
+    ACTIVE = "active"
+    CLOSED = "closed"  # Failed, or no longer the leader. Requests get NOT_COORDINATOR.
 
 
 class ShardOptions(NamedTuple):
-    """settle_timeout_s: how long a request waits for replication (offsets.commit.timeout.ms). codec: of what is written
-    (offsets.topic.compression.codec). each_counts: as in `replay`.
+    """The settings of a shard.
+
+    Attributes:
+        commit_timeout_s: How long a request waits for replication, such as offsets.commit.timeout.ms.
+        codec: The compression of appended batches, such as offsets.topic.compression.codec.
+        replay_all: Whether loading applies every record, rather than the last one of each key.
     """
 
     settle_timeout_s: float = 5.0
@@ -100,10 +105,12 @@ DEFAULTS = ShardOptions()
 
 
 class Shard(Generic[Command, MachineRecord]):
-    """See the head of this file.
+    """Runs a state machine on one partition, for one leader epoch.
 
-    epoch: leader epoch that it serves. on_failed: called once, when it has closed itself. perform: begins an effect of the
-    machine without waiting for it; its result comes back by `tell`. turns: with whom it takes turns.
+    Args:
+        on_failed: Called once if the shard closes itself after a failure.
+        perform: Starts an effect without waiting for it. The result comes back through `send`.
+        turns: Shared with the other shards, so that they do not all run in one iteration of the event loop.
     """
 
     def __init__(
@@ -124,8 +131,8 @@ class Shard(Generic[Command, MachineRecord]):
         self.epoch = epoch
         self.machine = machine
         self.state = ShardState.LOADING
-        self.loading_ended = trio.Event()  # well or not
-        self._partition = partition  # which keeps its records
+        self.loading_ended = trio.Event()  # Also set if loading fails.
+        self._partition = partition
         self._clock = clock
         self._jumps = jumps or ClockJumps(clock)
         self._nursery = nursery
@@ -135,54 +142,58 @@ class Shard(Generic[Command, MachineRecord]):
         self._turns = turns or Turns(clock)
         self._timers = Timers()
         self._waiting: dict[Ticket, Pending[Any]] = {}
-        self._mail: list[tuple[Command, Ticket | None]] = []
-        self._put_off: list[tuple[Command, None]] = []  # until the log takes records again
-        self._unanswered: list[Reply] = []  # held until the high watermark reaches _applied_upto
-        self._effects: deque[Any] = deque()  # as well
-        self._long: Decision[MachineRecord] | None = None  # is being taken in, while others have their turn
-        self._applied_upto = 0
-        # What is applied and cannot be written costs a replay, and all that wait their answers.
-        self._reads_until = trio.current_time() + PROBE_S if partition.faults.write_failed else 0.0
+        self._queue: list[tuple[Command, Ticket | None]] = []
+        self._deferred: list[tuple[Command, None]] = []  # Kept until the log accepts appends again.
+        # These two are withheld until the high watermark reaches `_applied_end_offset`.
+        self._replies: list[Reply] = []
+        self._effects: deque[Any] = deque()
+        self._large_decision: Decision[MachineRecord] | None = None  # Being applied in parts.
+        self._applied_end_offset = 0
+        # A failed append costs a replay and fails all waiting requests, so do not retry a failed disk at once.
+        self._read_only_until = trio.current_time() + PROBE_S if partition.faults.write_failed else 0.0
         self._last_ticket = 0
-        self._task_runs = False
-        self._performs = False
-        self._is_stalled = False  # replication is, and the log has a line about it
+        self._is_task_running = False
+        self._is_starting_effects = False
+        self._is_stalled = False  # A replication timeout has been logged.
         self._sleep: trio.CancelScope | None = None
 
-    # --- life --------------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------------
 
-    def open(self, replaying: trio.Lock, delay_s: float = 0.0) -> None:
-        """Serve, after replaying the log if it holds anything. replaying: one shard at a time. delay_s: not before.
+    def open(self, load_lock: trio.Lock, delay_s: float = 0.0) -> None:
+        """Replay the log after `delay_s`, then accept requests. `load_lock` lets one shard load at a time.
 
-        A broker that was away may find in the znodes that it leads. It waits until the controller says so, or another leads.
+        After an absence, a broker may find itself listed as leader in the metadata. Loading then waits until the
+        controller confirms this or another broker becomes the leader.
         """
         log = self._partition.log
         if log.log_start_offset == log.log_end_offset and not delay_s:
             self._activate()
         else:
-            self._nursery.start_soon(self._load, replaying, delay_s)
+            self._nursery.start_soon(self._load, load_lock, delay_s)
 
-    async def _load(self, replaying: trio.Lock, delay_s: float) -> None:
+    async def _load(self, load_lock: trio.Lock, delay_s: float) -> None:
         try:
             await trio.sleep(delay_s)
             while self.state is ShardState.LOADING and not self._partition.is_leader:
                 await self._partition.waiters.park()
-            async with replaying:
+            async with load_lock:
                 if self.state is not ShardState.LOADING:
                     return
-                count, self._applied_upto = await replay(
+                count, self._applied_end_offset = await replay(
                     self._partition, self.machine, self._options.each_counts
                 )
         except (ApiError, OSError, WireError) as error:
-            logger.error("%s cannot be loaded: %s", self.name, error)
+            logger.error("Cannot load the coordinator state from %s: %s", self.name, error)
             self.close()
             return
         except Exception as error:
-            logger.error("%s cannot be loaded, because of a bug", self.name, exc_info=error)
+            logger.error(
+                "Unexpected error while loading the coordinator state from %s", self.name, exc_info=error
+            )
             self.close()
             return
         if self.state is ShardState.LOADING:
-            logger.debug("%s is loaded from %d records", self.name, count)
+            logger.debug("Loaded the coordinator state from %s: %d records", self.name, count)
             self._activate()
 
     def _activate(self) -> None:
@@ -192,43 +203,45 @@ class Shard(Generic[Command, MachineRecord]):
             now_ms = self._clock.now_ms()
             decision = self.machine.loaded(now_ms)
             if decision.counts_more_than(RECORDS_AT_ONCE):
-                self._long = decision
+                self._large_decision = decision
             else:
                 batches: Batches = []
-                self._take_in(decision, batches, now_ms)
+                self._apply(decision, batches, now_ms)
                 self._append(batches, now_ms)
         except (ApiError, OSError) as error:
             self._fail(error)
         except Exception as error:
-            logger.error("%s cannot begin, because of a bug", self.name, exc_info=error)
+            logger.error("Unexpected error while activating the coordinator of %s", self.name, exc_info=error)
             self.close()
         self._ensure_task()
 
     def close(self) -> None:
-        """Stop serving: all that wait are answered NOT_COORDINATOR."""
+        """Stop the shard, and fail all waiting requests with NOT_COORDINATOR."""
         if self.state is ShardState.CLOSED:
             return
         if self.state is ShardState.LOADING:
-            self._partition.waiters.unpark()  # `_load` may wait there
+            self._partition.waiters.unpark()  # Wake `_load` if it waits for leadership.
         self.state = ShardState.CLOSED
         self.loading_ended.set()
         self._timers.clear()
-        for held in (self._mail, self._put_off, self._unanswered, self._effects):
-            held.clear()
-        self._long = None
+        for queue in (self._queue, self._deferred, self._replies, self._effects):
+            queue.clear()
+        self._large_decision = None
         waiting, self._waiting = self._waiting, {}
-        gone = ApiError(ErrorCode.NOT_COORDINATOR, "the coordinator moved or restarted; ask again")
+        error = ApiError(ErrorCode.NOT_COORDINATOR, "the coordinator moved or restarted; retry the request")
         for pending in waiting.values():
-            pending.settle(None, gone)
+            pending.settle(None, error)
         self._wake()
 
     def _fail(self, error: BaseException) -> None:
         if self.state is not ShardState.CLOSED:
             if isinstance(error, ApiError) and error.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:
-                logger.info("%s is replayed before it is served here again: %s", self.name, error)
+                logger.info("Unloading the coordinator state of %s: %s", self.name, error)
             else:
                 logger.error(
-                    "%s is replayed anew, because its last change could not be stored: %s", self.name, error
+                    "Reloading the coordinator state of %s because its last change could not be stored: %s",
+                    self.name,
+                    error,
                 )
             self.close()
             self._on_failed(self)
@@ -238,59 +251,64 @@ class Shard(Generic[Command, MachineRecord]):
         return self.state is ShardState.LOADING
 
     def may_be_deposed(self) -> bool:
-        """See `Partition.may_be_deposed`. A broker that was away may find in the znodes that it leads, and has to
-        hear from the controller whether its log still counts.
+        """Return whether another broker may lead the partition by now (see `Partition.may_be_deposed`).
+
+        This includes a broker that the metadata lists as leader after an absence, until the controller confirms it.
         """
         return not self._partition.is_leader or self._partition.may_be_deposed()
 
     # --- requests ----------------------------------------------------------------------------------------------------
 
     def post(self, command: AnsweredCommand[Result]) -> Pending[Result] | Early[Result]:
-        """Give the machine a request's command. Often the answer is there at once.
+        """Pass a request's command to the machine. The returned result is often complete already.
 
-        Raises: ApiError NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE (overloaded).
+        Raises:
+            ApiError: NOT_COORDINATOR, or COORDINATOR_NOT_AVAILABLE if the queue is full.
         """
         if self.state is not ShardState.ACTIVE:
             if self.state is ShardState.LOADING:
                 return Early(self, command)
-            raise ApiError(ErrorCode.NOT_COORDINATOR, f"{self.name} is not served here")
+            raise ApiError(ErrorCode.NOT_COORDINATOR, f"this broker is not the coordinator for {self.name}")
         self._last_ticket += 1
         ticket: Any = self._last_ticket
         pending: Pending[Result] = Pending(self.forget, ticket)
         self._waiting[ticket] = pending
-        mail: tuple[Any, Ticket] = command, ticket
-        if self._unanswered or self._mail or self._in_flight:
-            if len(self._mail) >= MAX_MAIL:
+        queued: tuple[Any, Ticket] = command, ticket
+        if self._replies or self._queue or self._in_flight:
+            if len(self._queue) >= MAX_QUEUED_REQUESTS:
                 del self._waiting[ticket]
-                raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many requests wait for replication")
-            self._mail.append(mail)
+                raise ApiError(
+                    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+                    f"{MAX_QUEUED_REQUESTS} requests are already waiting for replication",
+                )
+            self._queue.append(queued)
             self._wake()
         else:
-            self._guarded_turn([mail])
+            self._run_turn_inline([queued])
         return pending
 
     def tell(self, command: Command) -> None:
-        """Give the machine a command that nobody waits for; while loading it is kept for later."""
+        """Pass a command without a result to the machine. It is queued while the shard is loading or busy."""
         if self.state is ShardState.CLOSED:
             return
-        if self.state is ShardState.LOADING or self._unanswered or self._mail or self._in_flight:
-            self._mail.append((command, None))
+        if self.state is ShardState.LOADING or self._replies or self._queue or self._in_flight:
+            self._queue.append((command, None))
             self._wake()
             return
         try:
-            self._guarded_turn([(command, None)])
+            self._run_turn_inline([(command, None)])
         except Exception as error:
-            logger.error("%s has a bug", self.name, exc_info=error)
+            logger.error("Unexpected error in the coordinator of %s", self.name, exc_info=error)
 
     def tell_later(self, command: Command) -> None:
-        """The same, when it is this shard's turn; requests that come meanwhile are heard after it."""
+        """Queue a command without a result for the background task. Later requests run after it."""
         if self.state is not ShardState.CLOSED:
-            self._mail.append((command, None))
+            self._queue.append((command, None))
             self._wake()
 
-    def postpone(self, seconds: float, is_meant: Callable[[Any], bool]) -> None:
-        """See `Timers.postpone`."""
-        self._timers.postpone(seconds, is_meant)
+    def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
+        """Delay the timers whose command matches."""
+        self._timers.postpone(seconds, matches)
 
     def forget(self, ticket: Ticket) -> None:
         self._waiting.pop(ticket, None)
@@ -299,65 +317,70 @@ class Shard(Generic[Command, MachineRecord]):
 
     @property
     def _in_flight(self) -> bool:
-        return self._long is not None or self._applied_upto > self._partition.high_watermark
+        return self._large_decision is not None or self._applied_end_offset > self._partition.high_watermark
 
-    def _guarded_turn(self, mail: Sequence[tuple[Command, Ticket | None]]) -> None:
-        """A turn in the task of the request. A failed append answers it NOT_COORDINATOR like all others.
+    def _run_turn_inline(self, queued: Sequence[tuple[Command, Ticket | None]]) -> None:
+        """Run a turn in the caller's task.
 
-        A bug goes up to it; the shard, of which nobody knows how it stands, is replayed.
+        After a failed append, the request gets NOT_COORDINATOR like all others. A bug propagates to the caller, and the
+        shard is reloaded because its state is unknown.
         """
         try:
-            self._turn(mail)
+            self._run_turn(queued)
         except (ApiError, OSError) as error:
             self._fail(error)
         except Exception as error:
-            for _, ticket in mail:
+            for _, ticket in queued:
                 if ticket is not None:
                     self.forget(ticket)
             self._fail(error)
             raise
 
-    def _turn(self, mail: Iterable[tuple[Command, Ticket | None]]) -> None:
-        """Take commands from `mail` up to one that takes long; its caller keeps what is left."""
+    def _run_turn(self, queued: Iterable[tuple[Command, Ticket | None]]) -> None:
+        """Decide, apply and append commands, stopping after a large decision. The caller keeps the remaining commands."""
         batches: Batches = []
         now_ms = self._clock.now_ms()
         machine = self.machine
-        for command, ticket in mail:
-            if machine.only_reads(command) or (refusal := self._refusal()) is None:
+        for command, ticket in queued:
+            if machine.only_reads(command) or (error := self._write_error()) is None:
                 decision = machine.decide(command, now_ms, ticket)
-                if decision.batches and (refusal := self._fenced(decision, batches, now_ms)) is not None:
-                    self._refuse(ticket, refusal)
+                if decision.batches and (error := self._fencing_error(decision, batches, now_ms)) is not None:
+                    self._fail_request(ticket, error)
                 elif (decision.records or decision.batches) and decision.counts_more_than(RECORDS_AT_ONCE):
-                    self._long = decision
+                    self._large_decision = decision
                     break
                 else:
-                    self._take_in(decision, batches, now_ms)
+                    self._apply(decision, batches, now_ms)
             elif ticket is None:
-                self._put_off.append((command, None))
+                self._deferred.append((command, None))
                 self._set_timer(PUT_OFF, PUT_OFF_S, PUT_OFF)
             else:
-                self._refuse(ticket, refusal)
+                self._fail_request(ticket, error)
         if batches:
             self._append(batches, now_ms)
         if not self._in_flight:
-            self._answer()
+            self._release_replies()
         elif self._has_work:
             self._wake()
 
-    def _refusal(self) -> ApiError | None:
-        """Why nothing can be written now."""
-        if self._partition.faults.write_failed and trio.current_time() < self._reads_until:
-            return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the disk of {self.name} takes no writes")
+    def _write_error(self) -> ApiError | None:
+        """Return the reason why the log cannot accept appends now, if there is one."""
+        if self._partition.faults.write_failed and trio.current_time() < self._read_only_until:
+            return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the disk of {self.name} is not writable")
         try:
             self._partition.check_min_insync_replicas()
         except ApiError as error:
             return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
         return None
 
-    def _fenced(self, decision: Decision[MachineRecord], batches: Batches, now_ms: int) -> ApiError | None:
-        """Why the log does not take what a transaction writes or ends here: a marker may come late, behind the next
-        transaction's offsets, which it must not end."""
-        self._append(batches, now_ms)  # the log has to know of those before it
+    def _fencing_error(
+        self, decision: Decision[MachineRecord], batches: Batches, now_ms: int
+    ) -> ApiError | None:
+        """Return the error if the log would reject the decision's transactional batches or markers.
+
+        A delayed marker may arrive after the offsets of the next transaction, and must not end that one.
+        """
+        self._append(batches, now_ms)  # The check depends on the earlier batches of this turn.
         producers = self._partition.log.producers
         try:
             for batch in decision.batches:
@@ -369,13 +392,13 @@ class Shard(Generic[Command, MachineRecord]):
             return error
         return None
 
-    def _refuse(self, ticket: Ticket | None, error: ApiError) -> None:
+    def _fail_request(self, ticket: Ticket | None, error: ApiError) -> None:
         pending = None if ticket is None else self._waiting.pop(ticket, None)
         if pending is not None:
             pending.settle(None, error)
 
-    def _take_in(self, decision: Decision[MachineRecord], batches: Batches, now_ms: int) -> None:
-        """Apply what was decided, set its timers, keep its replies and effects; `batches` gets what is to be appended."""
+    def _apply(self, decision: Decision[MachineRecord], batches: Batches, now_ms: int) -> None:
+        """Apply a decision, set its timers, withhold its replies and effects, and add its records to `batches`."""
         machine = self.machine
         if decision.records:
             for record in decision.records:
@@ -394,61 +417,61 @@ class Shard(Generic[Command, MachineRecord]):
                 self._timers.cancel(timer.key)
             else:
                 self._set_timer(timer.key, timer.after_ms / 1000, timer.command)
-        self._unanswered += decision.replies
+        self._replies += decision.replies
         self._effects += decision.effects
-        for note in decision.notes:
-            logger.info("%s", note)
+        for message in decision.notes:
+            logger.info("%s", message)
 
     def _set_timer(self, key: Hashable, after_s: float, command: Any) -> None:
         at = trio.current_time() + after_s
         self._timers.set(key, at, command)
         if self._sleep is not None and at < self._sleep.deadline:
             self._sleep.deadline = at
-        if not self._task_runs:
+        if not self._is_task_running:
             self._ensure_task()
 
     def _append(self, batches: Batches, now_ms: int) -> None:
-        for _ in self._appended(batches, now_ms):
+        for _ in self._append_stepwise(batches, now_ms):
             pass
         batches.clear()
 
-    def _appended(self, batches: Batches, now_ms: int) -> Iterator[None]:
-        """Appends one batch at each step."""
-        most = self._partition.settings.largest_batch_bytes
-        for batch in built(batches, now_ms, most, self._options.codec):
+    def _append_stepwise(self, batches: Batches, now_ms: int) -> Iterator[None]:
+        """Append the batches, yielding after each."""
+        max_bytes = self._partition.settings.largest_batch_bytes
+        for batch in built(batches, now_ms, max_bytes, self._options.codec):
             appended = self._partition.append_as_leader(batch, AppendOrigin.COORDINATOR)
-            self._applied_upto = appended.last_offset + 1
+            self._applied_end_offset = appended.last_offset + 1
             yield
 
-    def _answer(self) -> None:
-        """All that was applied is durable: replies may go out, and effects begin."""
-        replies, self._unanswered = self._unanswered, []
-        # A rebalance ends for all members; the shard's own task has the others answered.
+    def _release_replies(self) -> None:
+        """Release replies and start effects. Everything that was applied must be committed."""
+        replies, self._replies = self._replies, []
+        # A rebalance completes for all members at once. The background task releases the remaining replies.
         if len(replies) > ANSWERED_AT_ONCE:
-            self._unanswered = replies[ANSWERED_AT_ONCE:]
+            self._replies = replies[ANSWERED_AT_ONCE:]
             del replies[ANSWERED_AT_ONCE:]
             self._wake()
         for ticket, result in replies:
             pending = self._waiting.pop(ticket, None)
             if pending is not None:
                 pending.settle(result)
-        if self._effects and not self._performs:
-            self._begin_effects()
+        if self._effects and not self._is_starting_effects:
+            self._start_effects()
 
-    def _begin_effects(self) -> None:
-        """Some of them; the shard's own task has the others done. What they bring back at once may ask for more."""
-        assert self._perform is not None, "this coordinator knows no effects"
-        self._performs = True
+    def _start_effects(self) -> None:
+        """Start a few effects, and leave the rest to the background task. An immediate result may add more."""
+        assert self._perform is not None, "this coordinator has no effect handler"
+        self._is_starting_effects = True
         try:
             for _ in range(EFFECTS_AT_ONCE):
                 if self._effects and not self._in_flight:
                     self._perform(self, self._effects.popleft())
         finally:
-            self._performs = False
+            self._is_starting_effects = False
         if self._effects:
             self._wake()
 
-    # --- the shard's own task ----------------------------------------------------------------------------------------
+    # --- the background task -----------------------------------------------------------------------------------------
 
     def _wake(self) -> None:
         if self._sleep is not None:
@@ -457,94 +480,102 @@ class Shard(Generic[Command, MachineRecord]):
             self._ensure_task()
 
     def _ensure_task(self) -> None:
-        if not self._task_runs and self.state is ShardState.ACTIVE and (self._has_work or len(self._timers)):
-            self._task_runs = True
+        if (
+            not self._is_task_running
+            and self.state is ShardState.ACTIVE
+            and (self._has_work or len(self._timers))
+        ):
+            self._is_task_running = True
             self._nursery.start_soon(self._run)
 
     @property
     def _has_work(self) -> bool:
-        return bool(self._mail or self._unanswered or self._effects or self._long)
+        return bool(self._queue or self._replies or self._effects or self._large_decision)
 
     async def _run(self) -> None:
-        """Wait for replication, then take turns with the mail and the timers; end when there is nothing to wait for."""
-        has_waited = False  # for others: many shards may have been woken together
+        """Wait for replication and run queued commands and timers, until there is no work left."""
+        has_yielded = False  # Yield first, because many shards may have been woken together.
         try:
             while self.state is ShardState.ACTIVE:
-                if self._long is not None:
-                    await self._take_in_portions(self._long)
+                if self._large_decision is not None:
+                    await self._apply_in_parts(self._large_decision)
                 elif self._in_flight:
-                    await self._settle()
-                elif not has_waited:
+                    await self._wait_for_commit()
+                elif not has_yielded:
                     await self._turns.others()
                 else:
-                    has_waited = False
-                    self._answer()
-                    if self._unanswered:
+                    has_yielded = False
+                    self._release_replies()
+                    if self._replies:
                         await trio.lowlevel.checkpoint()
-                    elif not self._take_turn() and not self._effects:
+                    elif not self._run_next_turn() and not self._effects:
                         if not len(self._timers):
                             break
                         await self._sleep_until_due()
                     continue
-                has_waited = True
+                has_yielded = True
         except (ApiError, OSError) as error:
             self._fail(error)
         except Exception as error:
-            logger.error("%s has a bug", self.name, exc_info=error)
+            logger.error("Unexpected error in the coordinator of %s", self.name, exc_info=error)
             self._fail(error)
         finally:
-            self._task_runs = False
+            self._is_task_running = False
         self._ensure_task()
 
-    def _take_turn(self) -> bool:
-        """First the mail, then the timers: a heartbeat that came in time must not lose to one. False: nothing was there."""
-        mail = iter(self._mail[:MAIL_AT_ONCE])
-        del self._mail[:MAIL_AT_ONCE]
-        commands = chain(mail, self._due())
+    def _run_next_turn(self) -> bool:
+        """Run one turn, and return whether there was any work.
+
+        Queued commands go before timers, so that a heartbeat that arrived in time prevents its session timeout.
+        """
+        queued = iter(self._queue[:MAIL_AT_ONCE])
+        del self._queue[:MAIL_AT_ONCE]
+        commands = chain(queued, self._due_commands())
         first = next(commands, None)
         if first is None:
-            return bool(self._mail)
-        self._turn(chain((first,), commands))
-        self._mail[:0] = mail
+            return bool(self._queue)
+        self._run_turn(chain((first,), commands))
+        self._queue[:0] = queued
         return True
 
-    def _due(self) -> Iterator[tuple[Any, None]]:
-        """Commands of timers, each looked for when the one before it has been taken in, which may have cancelled it."""
+    def _due_commands(self) -> Iterator[tuple[Any, None]]:
+        """Yield the commands of due timers lazily, because each command may cancel later timers."""
         for _ in range(TIMERS_AT_ONCE):
-            command = None if self._mail else self._timers.pop_due(trio.current_time())
+            command = None if self._queue else self._timers.pop_due(trio.current_time())
             if command is None:
                 return
             if command is PUT_OFF:
-                self._mail += self._put_off
-                self._put_off.clear()
+                self._queue += self._deferred
+                self._deferred.clear()
             elif command.__class__ is Expire and self._jumps.ahead_ms():
                 self._set_timer(EXPIRE_KEY, OLD_LATER_S, command)
             else:
                 yield command, None
 
-    async def _take_in_portions(self, decision: Decision[MachineRecord]) -> None:
-        """Requests gather until all of it is applied and written."""
+    async def _apply_in_parts(self, decision: Decision[MachineRecord]) -> None:
+        """Apply and append a large decision in parts. Requests queue up until it is done."""
         batches: Batches = []
         now_ms = self._clock.now_ms()
-        for portion in decision.portions(RECORDS_AT_ONCE):
-            self._take_in(portion, batches, now_ms)
+        for part in decision.portions(RECORDS_AT_ONCE):
+            self._apply(part, batches, now_ms)
             await self._turns.others()
             if self.state is not ShardState.ACTIVE:
                 return
-        for _ in self._appended(batches, now_ms):
+        for _ in self._append_stepwise(batches, now_ms):
             await self._turns.others()
             if self.state is not ShardState.ACTIVE:
                 return
-        self._long = None
+        self._large_decision = None
 
-    async def _settle(self) -> None:
-        """Wait until what was applied is replicated. Who has waited for too long, or waits for replicas that are gone, is
-        told so; what is in the log stays.
+    async def _wait_for_commit(self) -> None:
+        """Wait until the applied records are committed.
+
+        After a timeout, or if the ISR becomes too small, fail the waiting requests. Their records remain in the log.
         """
         pause_s = 0.0
         with trio.move_on_after(self._options.settle_timeout_s):
             try:
-                await self._partition.wait_high_watermark(self._applied_upto)
+                await self._partition.wait_high_watermark(self._applied_end_offset)
             except ApiError as error:
                 if error.code is not ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND:
                     raise
@@ -552,17 +583,19 @@ class Shard(Generic[Command, MachineRecord]):
             else:
                 self._is_stalled = False
                 return
-        slow = ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{self.name} is not replicated in time")
+        timeout_error = ApiError(
+            ErrorCode.COORDINATOR_NOT_AVAILABLE, f"replication of {self.name} did not complete in time"
+        )
         if not self._is_stalled:
             self._is_stalled = True
-            logger.warning("%s", slow.message)
-        replies, self._unanswered = self._unanswered, []
-        mail, self._mail = self._mail, []
-        self._mail = [(command, None) for command, ticket in mail if ticket is None]
+            logger.warning("Failing requests with COORDINATOR_NOT_AVAILABLE: %s", timeout_error.message)
+        replies, self._replies = self._replies, []
+        queued, self._queue = self._queue, []
+        self._queue = [(command, None) for command, ticket in queued if ticket is None]
         for ticket in [reply.ticket for reply in replies] + [
-            ticket for _, ticket in mail if ticket is not None
+            ticket for _, ticket in queued if ticket is not None
         ]:
-            self._refuse(ticket, slow)
+            self._fail_request(ticket, timeout_error)
         await trio.sleep(pause_s)
 
     async def _sleep_until_due(self) -> None:

@@ -1,4 +1,4 @@
-"""What one turn of a coordinator's shard appends, as batches of the log."""
+"""Builds the record batches that one turn of a coordinator shard appends."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from wire.records.record import Record, build_batch, record_size
 
 
 class Run(NamedTuple):
-    """Records that stand in one batch. producer: of the transaction that they belong to."""
+    """Consecutive records that can share a batch. `producer` is None unless they are transactional."""
 
     producer: Producer | None
     records: list[Record]
 
 
 Batches = list[Run | Marker]
-"""In order: neighbours share a batch if they are of no transaction, or of the same; each marker stands alone."""
+"""The records of a turn in log order. Each marker has its own batch."""
 
 
 def add(
@@ -37,19 +37,19 @@ def add(
 
 
 def built(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterator[bytes]:
-    """As they are appended; more than one a piece where the records do not fit, which only many tombstones do."""
+    """Yield the encoded batches. A run above `max_bytes` is split, which happens only with many tombstones."""
     for each in batches:
         if isinstance(each, Marker):
             end = EndMarker(each.committed, each.coordinator_epoch)
             yield build_marker(end, *each.producer, now_ms)
             continue
         producer, records = each
-        for piece in pieces(records, max_bytes):
+        for chunk in pieces(records, max_bytes):
             if producer is None:
-                yield build_batch(piece, codec=codec)
+                yield build_batch(chunk, codec=codec)
             else:
                 yield build_batch(
-                    piece,
+                    chunk,
                     codec=codec,
                     producer_id=producer.id,
                     producer_epoch=producer.epoch,
@@ -58,7 +58,7 @@ def built(batches: Batches, now_ms: int, max_bytes: int, codec: Codec) -> Iterat
 
 
 def pieces(records: list[Record], max_bytes: int) -> Iterator[list[Record]]:
-    if len(records) == 1:  # as nearly always
+    if len(records) == 1:  # The common case.
         yield records
         return
     start, size = 0, HEADER_SIZE

@@ -1,12 +1,14 @@
-"""The start of a coordinator shard: what stands in its partition is applied to an empty machine.
+"""Loads a coordinator shard by replaying its partition into an empty state machine.
 
-Whole batches are read up to the log end, and others run in between. For most machines only the last record of each key
-counts, as after a compaction, so only that one is decoded: a log that was not compacted for a while has very many of each.
-What a transaction wrote counts when its marker comes, unless something newer is committed for the key by then; what open
-transactions wrote is given to the machine as theirs.
+Replay reads up to the log end offset, and yields to other tasks between reads. For most machines only the last record
+of each key matters, so only that one is decoded: an uncompacted log may have very many per key. A transactional record
+takes effect at its commit marker, unless a later record has committed the same key by then. Records of open
+transactions are passed to the machine with their producer.
 
-Anyone who may write to the topic can leave records there that are none of a coordinator's. A batch or record that cannot be
-read or applied is passed over, and one line tells how many there were and why the first: all other groups are served.
+Any client with write access to the topic can add foreign records. Replay skips a batch or record that it cannot read or
+apply, so that all other groups remain available. It logs one line with the count and the first error.
+
+Kafka counterpart: CoordinatorLoaderImpl.
 """
 
 from __future__ import annotations
@@ -36,67 +38,72 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-READ_BYTES = 32_768  # a millisecond of work between two looks at the sockets
-AT_ONCE = 200  # records that are applied between two such looks, if they have no more than READ_BYTES
-COMMIT_MARKER = b"\x00\x00\x00\x01"  # key of a control record: version 0, type 1 (KIP-98)
-# Of a batch's header: base_offset, batch_length, magic, attributes, last_offset_delta, count.
+READ_BYTES = 32_768  # About a millisecond of work between two yields.
+AT_ONCE = 200  # Replay yields after this many records, or after READ_BYTES.
+COMMIT_MARKER = b"\x00\x00\x00\x01"  # The key of a control record: version 0, type 1 (KIP-98).
+# Fields of the batch header: base_offset, batch_length, magic, attributes, last_offset_delta, count.
 FIELDS = struct.Struct(">qi4xb4xhi30xi")
 
 
 async def replay(
-    partition: Partition, machine: Machine[Any, Any], each_counts: bool = False
+    partition: Partition, machine: Machine[Any, Any], replay_all: bool = False
 ) -> tuple[int, int]:
-    """Apply the records to the machine; how many there were, and the offset behind them.
+    """Apply the partition's records to the machine, and return the record count and the log end offset.
 
-    each_counts: also where later ones have the same key.
-
-    Raises: ApiError, OSError, WireError.
+    With `replay_all`, also apply records that a later one with the same key supersedes. Raise ApiError, OSError or
+    WireError if the log cannot be read.
     """
-    source = partition.log
-    end = source.log_end_offset
-    offset = source.log_start_offset
-    replaying = ReplayingAll(machine) if each_counts else Replaying(machine)
+    log = partition.log
+    end = log.log_end_offset
+    offset = log.log_start_offset
+    loader = ReplayingAll(machine) if replay_all else Replaying(machine)
     while offset < end:
         try:
-            data = source.read(offset, READ_BYTES, end, True)
+            data = log.read(offset, READ_BYTES, end, True)
         except OSError as error:
-            partition.faults.record_read_failure(error, offset)  # another broker may take over
+            partition.faults.record_read_failure(error, offset)  # Another replica may take over.
             raise
-        before, offset = offset, replaying.read(data, offset)
+        before, offset = offset, loader.read(data, offset)
         if offset == before:
-            break  # compaction took what stood at the end
+            break  # Compaction removed the last records.
         await trio.lowlevel.checkpoint()
-    for _ in replaying.apply():
+    for _ in loader.apply():
         await trio.lowlevel.checkpoint()
-    if replaying.skipped:
+    if loader.skipped:
         logger.error(
-            "%s-%d: %d records or batches that cannot be read or applied were passed over; the first is %s",
+            "Skipped %d invalid records or batches while loading %s-%d; the first was %s",
+            loader.skipped,
             partition.topic,
             partition.index,
-            replaying.skipped,
-            replaying.first_skipped,
+            loader.first_skipped,
         )
-    return replaying.count, end
+    return loader.count, end
 
 
-Found = tuple[int, Record | bytes]  # offset and record, or the batch that has no other
+Found = tuple[int, Record | bytes]  # An offset with its record, or with an undecoded batch of one record.
 
 
 class Replaying:
-    """Batches in, then `apply`. count: how many records were seen. skipped: records and batches of no use."""
+    """Collects the last record of each key in `read`, and passes them to the machine in `apply`.
+
+    Attributes:
+        count: The number of records seen.
+        skipped: The number of invalid records and batches.
+    """
 
     def __init__(self, machine: Machine[Any, Any]) -> None:
         self._machine = machine
-        self._last: dict[bytes, Found] = {}  # by key, in the order in which they began to count
-        self._open: dict[int, dict[bytes, Found]] = {}  # the same of open transactions, by producer id
+        self._last: dict[bytes, Found] = {}  # By key, in the order in which they took effect.
+        # The records of open transactions, by producer ID and key.
+        self._open_transactions: dict[int, dict[bytes, Found]] = {}
         self.count = 0
         self.skipped = 0
         self.first_skipped = ""
 
     def read(self, data: bytes, next_offset: int) -> int:
-        """Take whole batches in; the offset behind them, or `next_offset` if there is none. Raises: WireError.
+        """Collect the complete batches in `data`. Return the offset after them, or `next_offset` if there are none.
 
-        Most batches are one commit of one offset. There may be a million, so of those only the key is looked at.
+        Most batches commit a single offset. There may be a million of those, so only their key is parsed.
         """
         last = self._last
         position, size = 0, len(data)
@@ -121,13 +128,13 @@ class Replaying:
             header = next((header for _, header in iterate_batches(data, position)), None)
             if header is None:
                 break
-            self._take(data, position, header)
+            self._read_batch(data, position, header)
             position += header.size
             next_offset = header.next_offset
         return next_offset
 
-    def _take(self, data: bytes, position: int, header: BatchHeader) -> None:
-        """Any batch."""
+    def _read_batch(self, data: bytes, position: int, header: BatchHeader) -> None:
+        """Collect a batch of any kind. This is the slow path."""
         try:
             records = read_records(data, header, position)
         except WireError as error:
@@ -135,7 +142,7 @@ class Replaying:
             return
         if header.is_control:
             if header.is_transactional and records:
-                self._end(header.producer_id, records[0].key == COMMIT_MARKER)
+                self._end_transaction(header.producer_id, records[0].key == COMMIT_MARKER)
             return
         self.count += len(records)
         if not self._machine.replaces:
@@ -143,46 +150,50 @@ class Replaying:
                 if record.key is not None:
                     self._apply(record.key, (record.offset, record), None)
             return
-        latest = self._open.setdefault(header.producer_id, {}) if header.is_transactional else self._last
+        latest = (
+            self._open_transactions.setdefault(header.producer_id, {})
+            if header.is_transactional
+            else self._last
+        )
         for record in records:
             if record.key is not None:
                 latest.pop(record.key, None)
                 latest[record.key] = record.offset, record
 
-    def _end(self, producer_id: int, committed: bool) -> None:
-        """Of a transaction. Who has committed a key by a later record has overtaken it."""
-        written = self._open.pop(producer_id, {})
-        for key, found in written.items() if committed else ():
-            if self._last.get(key, found)[0] <= found[0]:
+    def _end_transaction(self, producer_id: int, committed: bool) -> None:
+        """End a transaction. Its records do not replace later ones that are already committed."""
+        pending = self._open_transactions.pop(producer_id, {})
+        for key, entry in pending.items() if committed else ():
+            if self._last.get(key, entry)[0] <= entry[0]:
                 self._last.pop(key, None)
-                self._last[key] = found
+                self._last[key] = entry
 
     def apply(self) -> Iterator[None]:
-        """Give the machine what counts; a pause is due at each step."""
+        """Apply the collected records to the machine, yielding whenever the caller should let other tasks run."""
         done = size = 0
-        for key, found, producer in self._in_order():
-            size += self._apply(key, found, producer)
+        for key, entry, producer in self._in_order():
+            size += self._apply(key, entry, producer)
             done += 1
             if done == AT_ONCE or size >= READ_BYTES:
                 yield
                 done = size = 0
 
     def _in_order(self) -> Iterator[tuple[bytes, Found, Producer | None]]:
-        """What open transactions wrote comes first, but behind what is committed for the key and older."""
-        written = [
-            [(found, key, producer_id) for key, found in each.items()]
-            for producer_id, each in self._open.items()
+        """Yield the records to apply: first those of open transactions, each after an older committed one for its key."""
+        pending = [
+            [(entry, key, producer_id) for key, entry in each.items()]
+            for producer_id, each in self._open_transactions.items()
         ]
-        for found, key, producer_id in heapq.merge(*written, key=lambda row: row[0][0]):
-            if key in self._last and self._last[key][0] < found[0]:
+        for entry, key, producer_id in heapq.merge(*pending, key=lambda row: row[0][0]):
+            if key in self._last and self._last[key][0] < entry[0]:
                 yield key, self._last.pop(key), None
-            yield key, found, Producer(producer_id, NO_PRODUCER_EPOCH)
-        for key, found in self._last.items():
-            yield key, found, None
+            yield key, entry, Producer(producer_id, NO_PRODUCER_EPOCH)
+        for key, entry in self._last.items():
+            yield key, entry, None
 
-    def _apply(self, key: bytes, found: Found, producer: Producer | None) -> int:
-        """Returns: how many bytes it had."""
-        offset, record = found
+    def _apply(self, key: bytes, entry: Found, producer: Producer | None) -> int:
+        """Apply one record, and return the size of its value."""
+        offset, record = entry
         try:
             if not isinstance(record, Record):
                 (record,) = read_records(record)
@@ -191,7 +202,7 @@ class Replaying:
                 self._machine.apply(decoded, producer)
             return len(record.value or b"")
         except Exception as error:
-            # What a machine asserts of its own records need not hold for those of others.
+            # Foreign records may violate any assertion of the machine.
             self._skip(f"the record at offset {offset}", error)
             return 0
 
@@ -201,8 +212,7 @@ class Replaying:
 
 
 class ReplayingAll(Replaying):
-    """For logs whose records build on each other, which are never compacted, and know no transactions. They are applied as
-    they are read."""
+    """Applies every record as it is read, for uncompacted, non-transactional logs whose records build on each other."""
 
     def read(self, data: bytes, next_offset: int) -> int:
         for position, header in iterate_batches(data):
@@ -220,11 +230,11 @@ class ReplayingAll(Replaying):
 
 
 def first_key(data: bytes, position: int, stop: int) -> bytes | None:
-    """The key of a batch's first record, if it has one and all is as usual; `read_records` says what is not."""
+    """Return the key of a batch's first record, or None if it has none or needs the full parser, `read_records`."""
     try:
-        while data[position] > 0x7F:  # its length
+        while data[position] > 0x7F:  # Skip the record length.
             position += 1
-        if data[position + 2] or data[position + 3]:  # the time and the offset count from it
+        if data[position + 2] or data[position + 3]:  # The timestamp delta and the offset delta must be 0.
             return None
         length = data[position + 4]
         position += 5

@@ -1,4 +1,4 @@
-"""What share groups ask for outside: the state of partitions is made, or dropped, at its coordinator."""
+"""Runs the effects of share groups: initializing and deleting share-partition state on the share coordinator."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.core.groups.share.commands import DropState, Effect, MakeState, StateDropped, StateMade
-from pykbroker.core.share_state import commands as asked
+from pykbroker.core.share_state import commands as state_commands
 from pykbroker.core.share_state.records import ShareKey
 from wire.errors import ErrorCode
 
@@ -16,25 +16,25 @@ if TYPE_CHECKING:
 
 
 async def perform(shard: Shard[Any, Any], states: ShareStates, effect: Effect) -> None:
-    """The group's machine is told what has become of it."""
+    """Run the effect, and send its per-partition errors to the group's shard."""
     group_id = effect.group_id
-    wanted: Sequence[asked.MakeState | asked.DropState]
+    commands: Sequence[state_commands.MakeState | state_commands.DropState]
     if isinstance(effect, MakeState):
-        wanted = [
-            asked.MakeState(ShareKey(group_id, topic_id, partition), effect.state_epoch, offset)
+        commands = [
+            state_commands.MakeState(ShareKey(group_id, topic_id, partition), effect.state_epoch, offset)
             for topic_id, offsets in effect.offsets.items()
             for partition, offset in offsets.items()
         ]
     else:
-        wanted = [
-            asked.DropState(ShareKey(group_id, topic_id, partition))
+        commands = [
+            state_commands.DropState(ShareKey(group_id, topic_id, partition))
             for topic_id, partitions in effect.partitions.items()
             for partition in partitions
         ]
-    codes: list[ErrorCode] = await states.ask(wanted)
+    codes: list[ErrorCode] = await states.ask(commands)
     errors = {
         (each.key.topic_id, each.key.partition): code
-        for each, code in zip(wanted, codes, strict=True)
+        for each, code in zip(commands, codes, strict=True)
         if code is not ErrorCode.NONE
     }
     shard.tell(StateDropped(effect, errors) if isinstance(effect, DropState) else StateMade(effect, errors))

@@ -1,7 +1,9 @@
-"""The share coordinator of this broker: machines of core/share_state over the partitions of __share_group_state; and how
-leaders and group coordinators ask the one that a partition belongs to, here or on another broker.
+"""This broker's share coordinator, which runs core/share_state on the partitions of __share_group_state.
 
-(Kafka: ShareCoordinatorService, PersisterStateManager)
+`ShareStatePersister` is the client through which partition leaders and group coordinators reach the share coordinator
+of a share-partition, on this broker or another.
+
+Kafka counterparts: ShareCoordinatorService and PersisterStateManager.
 """
 
 from __future__ import annotations
@@ -42,8 +44,8 @@ PASSING = (
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
 )
-PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0)  # before it is tried again
-AT_ONCE = 20  # partitions that are asked about here before others have their turn: some milliseconds
+PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0)
+AT_ONCE = 20  # This many local commands take a few milliseconds.
 
 
 class ShareStateCoordinator(Coordinator[StateCommand, Record]):
@@ -70,7 +72,7 @@ class ShareStateCoordinator(Coordinator[StateCommand, Record]):
         )
 
     def _perform_effect(self, shard: Shard[StateCommand, Record], effect: MeasureLog | DeleteBefore) -> None:
-        """Of what snapshots have replaced, the log is freed now and then."""
+        """Run a step of pruning, which deletes the records that snapshots have superseded."""
         index = next(index for index, each in self._shards.items() if each is shard)
         partition = self._partition(self.topic, index)
         if isinstance(effect, MeasureLog):
@@ -81,23 +83,27 @@ class ShareStateCoordinator(Coordinator[StateCommand, Record]):
         try:
             delete_records(partition, effect.offset)
         except (ApiError, OSError) as error:
-            logger.warning("%s keeps what is not needed any more: %s", shard.name, error)
+            logger.warning("Cannot prune obsolete share group state from %s: %s", shard.name, error)
 
 
 class ShareStates:
-    """Asks the coordinator of each partition. ensure_topic: makes __share_group_state if it is missing. peer: the connection
-    to a broker, for one purpose."""
+    """Routes commands to the share coordinator of each share-partition.
+
+    Args:
+        ensure_topic: Creates __share_group_state if it is missing.
+        peer: Returns the connection to a broker for a named purpose.
+    """
 
     def __init__(
         self,
         broker_id: int,
-        here: ShareStateCoordinator,
+        local: ShareStateCoordinator,
         image: Callable[[], ClusterImage],
         peer: Callable[[int, str], Peer],
         ensure_topic: Callable[[str], Awaitable[Any]],
     ) -> None:
         self._broker_id = broker_id
-        self._here = here
+        self._local = local
         self._image = image
         self._peer = peer
         self._ensure_topic = ensure_topic
@@ -107,64 +113,66 @@ class ShareStates:
         return result
 
     async def ask(self, commands: Sequence[AnsweredCommand[Result]]) -> list[Result]:
-        """The answers, in order, to commands of one kind and group. What passes is waited for, some seconds long."""
+        """Run commands of one type and group, and return their results in order. Retry transient errors for a few
+        seconds.
+        """
         if not commands:
             return []
-        found: dict[int, Any] = {}
-        left: dict[int, Any] = dict(enumerate(commands))
-        for pause_s in (*PAUSES_S, None):
-            found |= await self._try(left)
-            left = {at: left[at] for at in left if error_of(found[at]) in PASSING}
-            if not left or pause_s is None:
+        outcomes: dict[int, Any] = {}
+        remaining: dict[int, Any] = dict(enumerate(commands))
+        for backoff_s in (*PAUSES_S, None):
+            outcomes |= await self._send_once(remaining)
+            remaining = {at: remaining[at] for at in remaining if error_of(outcomes[at]) in PASSING}
+            if not remaining or backoff_s is None:
                 break
-            await trio.sleep(pause_s)
-        return [found[at] for at in range(len(commands))]
+            await trio.sleep(backoff_s)
+        return [outcomes[at] for at in range(len(commands))]
 
-    async def _try(self, commands: dict[int, Any]) -> dict[int, Any]:
+    async def _send_once(self, commands: dict[int, Any]) -> dict[int, Any]:
         if SHARE_GROUP_STATE_TOPIC not in self._image().topics:
             try:
                 await self._ensure_topic(SHARE_GROUP_STATE_TOPIC)
             except ApiError:
                 return {at: failed(command) for at, command in commands.items()}
-        found: dict[int, Any] = {}
+        outcomes: dict[int, Any] = {}
         remote: dict[int, dict[int, Any]] = {}
         for at, command in commands.items():
             leader = self._leader(command.key.text)
             if leader == self._broker_id:
-                found[at] = await self._ask_here(command)
-                if not len(found) % AT_ONCE:
+                outcomes[at] = await self._send_local(command)
+                if not len(outcomes) % AT_ONCE:
                     await trio.lowlevel.checkpoint()
             elif leader < 0:
-                found[at] = failed(command)
+                outcomes[at] = failed(command)
             else:
                 remote.setdefault(leader, {})[at] = command
-        for leader, asked in remote.items():
-            found |= zip(asked, await self._ask_there(leader, list(asked.values())), strict=True)
-        return found
+        for leader, batch in remote.items():
+            outcomes |= zip(batch, await self._send_remote(leader, list(batch.values())), strict=True)
+        return outcomes
 
     def _leader(self, key: str) -> int:
         image = self._image()
         topic = image.topics.get(SHARE_GROUP_STATE_TOPIC)
         return -1 if topic is None else topic.partitions[partition_of(key, len(topic.partitions))].leader
 
-    async def _ask_here(self, command: Any) -> Any:
+    async def _send_local(self, command: Any) -> Any:
         try:
-            return await self._here.submit(command.key.text, command)
+            return await self._local.submit(command.key.text, command)
         except ApiError as error:
             return failed(command, error.code)
 
-    async def _ask_there(self, leader: int, commands: Sequence[StateRequest]) -> list[Any]:
+    async def _send_remote(self, leader: int, commands: Sequence[StateRequest]) -> list[Any]:
         api = EXCHANGES[type(commands[0])].api
         try:
             response = await self._peer(leader, "share state").ask(api, to_request(commands))
         except OSError as error:
-            logger.warning("broker %d cannot be asked about share groups: %s", leader, error)
+            logger.warning("Cannot reach the share coordinator on broker %d: %s", leader, error)
             return [failed(command) for command in commands]
         return results(commands, response)
 
 
 def failed(command: StateRequest, code: ErrorCode = ErrorCode.COORDINATOR_NOT_AVAILABLE) -> Any:
-    """An answer with that error."""
+    """Return a result of the command's type that carries this error."""
     return EXCHANGES[type(command)].failed(code)
 
 

@@ -1,7 +1,9 @@
-"""Topics that applications of Kafka Streams need are made while their members are answered (KIP-1071).
+"""Creates the internal topics of Kafka Streams applications in the background (KIP-1071).
 
-Each topic is asked for once at a time. Why one could not be made is remembered, so that members hear of it with their next
-heartbeats. (Kafka: AutoTopicCreationManager)
+Each topic has at most one creation in flight. Errors are cached, so that members receive them with their next
+heartbeats.
+
+Kafka counterpart: AutoTopicCreationManager.
 """
 
 from __future__ import annotations
@@ -28,41 +30,41 @@ class InternalTopics:
     def __init__(self, nursery: trio.Nursery, clock: Clock) -> None:
         self._nursery = nursery
         self._clock = clock
-        self._making: set[str] = set()
-        self._refusals: dict[str, tuple[int, str]] = {}  # until when it counts, and why
+        self._creating: set[str] = set()
+        self._errors: dict[str, tuple[int, str]] = {}  # The expiry time and message, by topic.
 
     def may_make(self, name: str) -> bool:
-        """Not if it is being made, or was refused a moment ago."""
-        return name not in self._making and not self._refusal(name)
+        """Return whether the topic has neither a creation in flight nor a cached error."""
+        return name not in self._creating and not self._cached_error(name)
 
-    def begin(self, create: Create, topics: Sequence[NewTopic], remembered_ms: int) -> None:
-        """Make them. remembered_ms: how long a refusal counts."""
+    def begin(self, create: Create, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
+        """Start creating the topics, and cache any errors for `error_ttl_ms`."""
         if topics:
-            self._making.update(topic.name for topic in topics)
-            self._nursery.start_soon(self._make, create, topics, remembered_ms)
+            self._creating.update(topic.name for topic in topics)
+            self._nursery.start_soon(self._create, create, topics, error_ttl_ms)
 
-    async def _make(self, create: Create, topics: Sequence[NewTopic], remembered_ms: int) -> None:
+    async def _create(self, create: Create, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
         names = [topic.name for topic in topics]
         try:
             results = await create(topics)
         except Exception as error:
-            logger.error("topics of an application cannot be made, because of a bug", exc_info=error)
+            logger.error("Unexpected error while creating internal topics of a streams group", exc_info=error)
             results = [ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)] * len(names)
         finally:
-            self._making.difference_update(names)
-        until_ms = self._clock.monotonic_ms() + remembered_ms
+            self._creating.difference_update(names)
+        until_ms = self._clock.monotonic_ms() + error_ttl_ms
         for name, result in zip(names, results, strict=True):
-            self._refusals.pop(name, None)
+            self._errors.pop(name, None)
             if isinstance(result, ApiError):
-                logger.warning("the topic %s of an application cannot be made: %s", name, result)
-                self._refusals[name] = until_ms, shortened(str(result))
-        while len(self._refusals) > MOST_REMEMBERED:
-            del self._refusals[next(iter(self._refusals))]
+                logger.warning("Cannot create the internal topic %s of a streams group: %s", name, result)
+                self._errors[name] = until_ms, shortened(str(result))
+        while len(self._errors) > MOST_REMEMBERED:
+            del self._errors[next(iter(self._errors))]
 
     def refused(self, names: Iterable[str]) -> list[str]:
-        """Those that could not be made a moment ago, with the reason."""
-        return [f"{name} ({reason})" for name in names if (reason := self._refusal(name))]
+        """Return "name (reason)" for each of the topics that has a cached error."""
+        return [f"{name} ({reason})" for name in names if (reason := self._cached_error(name))]
 
-    def _refusal(self, name: str) -> str:
-        until_ms, reason = self._refusals.get(name, (0, ""))
+    def _cached_error(self, name: str) -> str:
+        until_ms, reason = self._errors.get(name, (0, ""))
         return reason if until_ms > self._clock.monotonic_ms() else ""

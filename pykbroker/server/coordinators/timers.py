@@ -1,7 +1,7 @@
-"""Timers by key: one heap for many, made for keys that are set again and again.
+"""Keyed timers in one heap, optimized for keys that are reset often.
 
-Setting a key later than before, which is what each heartbeat does, only notes the new time; its place in the heap is
-corrected when it comes to the top. Cancelled entries stay in the heap until then, or until they are the greater part of it.
+Moving a timer to a later time, as every heartbeat does, only records the new time. Its heap position is corrected when
+it reaches the top. Cancelled entries also stay until then, or until they outnumber the live ones.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 
-class _Cell:
-    """One key's timer. queued_at: where the heap has it; at: when it is due; command None: cancelled."""
+class _Entry:
+    """One timer. It is due at `at`, and ordered in the heap by `queued_at`. `command` is None once it is cancelled."""
 
     __slots__ = ("at", "command", "key", "queued_at")
 
@@ -21,71 +21,71 @@ class _Cell:
         self.at = self.queued_at = at
         self.command = command
 
-    def __lt__(self, other: _Cell) -> bool:
+    def __lt__(self, other: _Entry) -> bool:
         return self.queued_at < other.queued_at
 
 
 class Timers:
-    """Times are seconds on whatever clock the owner uses."""
+    """A set of timers. Times are seconds on the owner's clock."""
 
     def __init__(self) -> None:
-        self._cells: dict[Hashable, _Cell] = {}
-        self._heap: list[_Cell] = []
+        self._entries: dict[Hashable, _Entry] = {}
+        self._heap: list[_Entry] = []
 
     def __len__(self) -> int:
-        return len(self._cells)
+        return len(self._entries)
 
     def set(self, key: Hashable, at: float, command: Any) -> None:
-        """Have `command` due at `at`; replaces what was set for the key."""
-        cell = self._cells.get(key)
-        if cell is not None:
-            if cell.queued_at <= at:
-                cell.at = at
-                cell.command = command
+        """Schedule `command` for the time `at`, replacing the key's previous timer."""
+        entry = self._entries.get(key)
+        if entry is not None:
+            if entry.queued_at <= at:
+                entry.at = at
+                entry.command = command
                 return
-            cell.command = None
-        cell = self._cells[key] = _Cell(key, at, command)
-        heapq.heappush(self._heap, cell)
-        if len(self._heap) > 2 * len(self._cells) + 64:
-            self._heap = [cell for cell in self._heap if cell.command is not None]
+            entry.command = None
+        entry = self._entries[key] = _Entry(key, at, command)
+        heapq.heappush(self._heap, entry)
+        if len(self._heap) > 2 * len(self._entries) + 64:
+            self._heap = [entry for entry in self._heap if entry.command is not None]
             heapq.heapify(self._heap)
 
     def cancel(self, key: Hashable) -> None:
-        cell = self._cells.pop(key, None)
-        if cell is not None:
-            cell.command = None
+        entry = self._entries.pop(key, None)
+        if entry is not None:
+            entry.command = None
 
     def clear(self) -> None:
-        self._cells.clear()
+        self._entries.clear()
         self._heap.clear()
 
-    def postpone(self, seconds: float, is_meant: Callable[[Any], bool]) -> None:
-        """Those whose command is meant are due so much later."""
-        for cell in self._cells.values():
-            if is_meant(cell.command):
-                cell.at += seconds
+    def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
+        """Delay the timers whose command matches."""
+        for entry in self._entries.values():
+            if matches(entry.command):
+                entry.at += seconds
 
     def pop_due(self, now: float) -> Any | None:
-        """The command of one timer that is due, in order of their times; None if none is."""
+        """Remove the earliest timer that is due and return its command, or return None."""
         heap = self._heap
         while heap:
-            cell = heap[0]
-            if cell.command is None:
+            entry = heap[0]
+            if entry.command is None:
                 heapq.heappop(heap)
-            elif cell.at != cell.queued_at:
-                cell.queued_at = cell.at
-                heapq.heapreplace(heap, cell)
-            elif cell.at > now:
+            elif entry.at != entry.queued_at:
+                entry.queued_at = entry.at
+                heapq.heapreplace(heap, entry)
+            elif entry.at > now:
                 return None
             else:
                 heapq.heappop(heap)
-                del self._cells[cell.key]
-                return cell.command
+                del self._entries[entry.key]
+                return entry.command
         return None
 
     @property
     def next_at(self) -> float | None:
-        """No timer is due before this; None if there is none. It may be earlier than the first that really is."""
+        """A lower bound for the time of the next timer, or None if there are no timers."""
         heap = self._heap
         while heap and heap[0].command is None:
             heapq.heappop(heap)

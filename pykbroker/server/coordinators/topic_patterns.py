@@ -1,4 +1,4 @@
-"""Regular expressions of consumer groups are matched against all topics, while others have their turn (KIP-848)."""
+"""Matches the regular expressions of consumer groups against all topics without blocking the event loop (KIP-848)."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-MOST_COMPILED = 50  # each may remember some megabytes
-AT_ONCE = 200  # topics that are looked at before others may have their turn: some 0.3 ms
+MOST_COMPILED = 50  # Each pattern may cache a few megabytes.
+AT_ONCE = 200  # About 0.3 ms of work.
 
 
 class TopicPatterns:
-    """Expressions as they were compiled for the requests that brought them, and for members of before a start."""
+    """A cache of compiled subscription patterns, from heartbeats and from members that were loaded from the log."""
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
@@ -25,7 +25,7 @@ class TopicPatterns:
         return expression in self._compiled
 
     def compile(self, expression: str) -> Pattern:
-        """Raises: ValueError."""
+        """Return the compiled pattern. Raise ValueError if the expression is invalid or unsupported."""
         pattern = self._compiled.get(expression) or Pattern(expression)
         if len(self._compiled) >= MOST_COMPILED:
             self._compiled.clear()
@@ -33,25 +33,28 @@ class TopicPatterns:
         return pattern
 
     async def match(
-        self, expression: str, topics: Iterable[str], sees: Callable[[str], bool] | None
+        self, expression: str, topics: Iterable[str], can_describe: Callable[[str], bool] | None
     ) -> frozenset[str]:
-        """The topics that match and that may be seen; none for an expression that another broker understood."""
+        """Return the matching topics that the client may describe.
+
+        An expression that another broker accepted, but this one does not support, matches nothing.
+        """
         try:
             pattern = self.compile(expression)
         except ValueError as error:
-            logger.warning("consumers subscribe to %.100r, which cannot be served: %s", expression, error)
+            logger.warning("Ignoring the unsupported subscription pattern %.100r: %s", expression, error)
             return frozenset()
-        found = []
+        matched = []
         for count, topic in enumerate(topics, 1):
             steps = pattern.matches(topic)
             while True:
                 try:
                     next(steps)
                 except StopIteration as end:
-                    if end.value and (sees is None or sees(topic)):
-                        found.append(topic)
+                    if end.value and (can_describe is None or can_describe(topic)):
+                        matched.append(topic)
                     break
                 await self._turns.others()
             if not count % AT_ONCE:
                 await self._turns.others()
-        return frozenset(found)
+        return frozenset(matched)

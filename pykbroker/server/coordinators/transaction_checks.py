@@ -1,14 +1,15 @@
-"""May this producer write to these partitions now (KIP-890)? The transaction's coordinator says it, on whichever broker it
-is.
+"""Verifies with the transaction coordinator that a producer may write to a partition (KIP-890).
 
-Theory of operation. A batch that was delayed on its way can arrive behind the end of its transaction. Written then, it would
-open a transaction that nobody ends, and hold back every reader of committed records. So the first batch of a transaction in
-a partition waits for the coordinator's word that the transaction is open and the partition part of it.
+A delayed batch can arrive after its transaction has ended. Appending it would create a hanging transaction, which
+blocks all read_committed consumers. So a transaction's first batch in a partition waits until the coordinator confirms
+that the transaction is ongoing and includes the partition.
 
-The word is true for the moment in which it was given. If the transaction's marker is written here before the answer has
-come, or the partition has had another leader meanwhile, the coordinator is asked again: a `Guard` is told of the one and
-looks at the other. Between the last look and the append nothing can happen, for nobody waits there. A large request is
-appended in turns with others, though, and a guard watches over that too. (Kafka: VerificationGuard)
+That confirmation can become stale. A `VerificationGuard` detects whether a marker of the producer was written locally,
+or a partition's leader epoch changed, before the response arrived. If so, we verify again. There is no await between
+the last check of the guard and the append. A large request does yield between appends, and holds a guard for that time
+too.
+
+Kafka counterpart: VerificationGuard.
 """
 
 from __future__ import annotations
@@ -28,79 +29,79 @@ Result = ErrorCode | list[ErrorCode]
 
 
 class Retries(NamedTuple):
-    """How often a partition is added again to a transaction whose predecessor is still ending, and for how long, in ms."""
+    """The backoff and time limit for adding a partition while the previous transaction is still completing."""
 
     pause_ms: int
     longest_ms: int
 
 
 class Guard:
-    """holds: nothing has happened to the producer's transaction, nor to the partitions."""
+    """Detects whether a producer's transaction has ended, or a partition's leader epoch has changed, since its creation."""
 
     def __init__(self, epochs: Callable[[], list[int]]) -> None:
         self._epochs = epochs
-        self._before = epochs()
+        self._initial_epochs = epochs()
         self.has_ended = False
 
     @property
     def holds(self) -> bool:
-        return not self.has_ended and self._before == self._epochs()
+        return not self.has_ended and self._initial_epochs == self._epochs()
 
 
 class Guards:
-    """Who waits for the coordinator's word. epoch: of a partition's leader, -1 if it is led elsewhere."""
+    """The guards of all verifications in progress. `epoch` returns a partition's leader epoch, or -1 if it is not local."""
 
     def __init__(self, epoch: Callable[[TopicPartition], int]) -> None:
         self._epoch = epoch
         self._by_producer: dict[int, list[Guard]] = {}
 
     def ended(self, producer_id: int) -> None:
-        """A marker of this producer is about to be written."""
+        """Invalidate the producer's guards, because one of its markers is about to be written."""
         for guard in self._by_producer.get(producer_id, ()):
             guard.has_ended = True
 
-    async def ask(self, command: Command, put: Callable[[], Awaitable[Result]]) -> Result | None:
-        """The answer; None if it is worth nothing any more."""
+    async def ask(self, command: Command, send: Callable[[], Awaitable[Result]]) -> Result | None:
+        """Return the coordinator's result, or None if it became stale while we waited."""
         with self.watch(command.producer.id, command.partitions) as guard:
-            result = await put()
+            result = await send()
             return result if guard.holds else None
 
     @contextmanager
     def watch(self, producer_id: int, partitions: Iterable[TopicPartition]) -> Iterator[Guard]:
         watched = list(partitions)
         guard = Guard(lambda: [self._epoch(each) for each in watched])
-        waiting = self._by_producer.setdefault(producer_id, [])
-        waiting.append(guard)
+        guards = self._by_producer.setdefault(producer_id, [])
+        guards.append(guard)
         try:
             yield guard
         finally:
-            waiting.remove(guard)
-            if not waiting:
+            guards.remove(guard)
+            if not guards:
                 del self._by_producer[producer_id]
 
 
 class Awaited:
-    """An answer that is not there yet. put: puts the command to the coordinator and waits."""
+    """A verification that has to wait. `send` passes the command to the coordinator and returns its result."""
 
     def __init__(
-        self, command: Command, put: Callable[[], Awaitable[Result]], guards: Guards, retries: Retries
+        self, command: Command, send: Callable[[], Awaitable[Result]], guards: Guards, retries: Retries
     ) -> None:
         self._command = command
-        self._put = put
+        self._send = send
         self._guards = guards
         self._retries = retries
 
     async def wait(self) -> Result:
-        """The coordinator's answer as of now: what follows on it must not wait for anything before it has written."""
-        pause_s = self._retries.pause_ms / 1000
+        """Return a result that is valid now. The caller must append before its next await."""
+        backoff_s = self._retries.pause_ms / 1000
         deadline = trio.current_time() + self._retries.longest_ms / 1000
         while True:
-            result = await self._guards.ask(self._command, self._put)
+            result = await self._guards.ask(self._command, self._send)
             if result is None:
                 continue
-            is_ending = result is ErrorCode.CONCURRENT_TRANSACTIONS and isinstance(
+            is_completing = result is ErrorCode.CONCURRENT_TRANSACTIONS and isinstance(
                 self._command, AddPartitions
             )
-            if not is_ending or trio.current_time() + pause_s > deadline:
+            if not is_completing or trio.current_time() + backoff_s > deadline:
                 return result
-            await trio.sleep(pause_s)
+            await trio.sleep(backoff_s)

@@ -1,7 +1,7 @@
-"""What the machines of core/transactions ask for outside: producer ids from the cluster's counter, and markers (markers.py).
+"""Runs the effects of the transaction state machine: allocating producer IDs and writing markers (markers.py).
 
-Both come back as commands, and go nowhere if the shard was closed meanwhile: whoever loads the partition next begins them
-again.
+Each result returns to the shard as a command. A closed shard drops it, and the next coordinator of the partition starts
+the work again.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ AnyShard = Shard[TransactionCommand, Record]
 
 
 class ProducerIds(Protocol):
-    """Gives out producer ids of the cluster."""
+    """Allocates producer IDs that are unique in the cluster."""
 
     def take(self) -> int | None:
-        """One that is there already."""
+        """Return an ID from the current block, or None if that would require waiting."""
 
     def next(self) -> Awaitable[int]:
-        """Raises: ApiError."""
+        """Return an ID, waiting for a new block if necessary. Raise ApiError if none can be allocated."""
 
 
 class TransactionEffects:
-    """What cannot be done at once goes on in the nursery."""
+    """Runs each effect synchronously if it can, and otherwise in a task of the nursery."""
 
     def __init__(self, markers: Markers, producer_ids: ProducerIds, nursery: trio.Nursery) -> None:
         self._markers = markers
@@ -63,15 +63,15 @@ class TransactionEffects:
 
     def _send_markers(self, shard: AnyShard, effect: SendMarkers) -> None:
         transactional_id, producer, committed, partitions, client_version = effect
-        ending = Ending(producer, EndMarker(committed, shard.epoch), client_version)
-        left = self._markers.write_at_once(ending, partitions)
-        if left:
-            self._nursery.start_soon(self._write_markers, shard, effect, ending, left)
+        marker = Ending(producer, EndMarker(committed, shard.epoch), client_version)
+        remaining = self._markers.write_at_once(marker, partitions)
+        if remaining:
+            self._nursery.start_soon(self._write_markers, shard, effect, marker, remaining)
         else:
             shard.tell(MarkersWritten(transactional_id, producer))
 
     async def _write_markers(
-        self, shard: AnyShard, effect: SendMarkers, ending: Ending, left: Collection[TopicPartition]
+        self, shard: AnyShard, effect: SendMarkers, marker: Ending, remaining: Collection[TopicPartition]
     ) -> None:
-        await self._markers.write(ending, left, lambda: shard.state is not ShardState.CLOSED)
+        await self._markers.write(marker, remaining, lambda: shard.state is not ShardState.CLOSED)
         shard.tell(MarkersWritten(effect.transactional_id, effect.producer))

@@ -1,9 +1,9 @@
-"""The transaction coordinator of this broker: machines of core/transactions over the partitions of __transaction_state.
+"""This broker's transaction coordinator, which runs core/transactions on the partitions of __transaction_state.
 
-What a machine asks for outside is begun by transaction_effects.py.
+transaction_effects.py runs the machines' effects. Partition leaders also call this module to verify that a producer may
+write (transaction_checks.py), even if the coordinator of its transactional ID is another broker.
 
-Leaders of partitions ask here whether a producer may write to them (transaction_checks.py), also where the transactional id
-belongs to another broker's coordinator. (Kafka: TransactionCoordinator)
+Kafka counterpart: TransactionCoordinator.
 """
 
 from __future__ import annotations
@@ -37,14 +37,18 @@ if TYPE_CHECKING:
     Base = Coordinator[TransactionCommand, Record]
     PendingErrors = Pending[ErrorCode | list[ErrorCode]] | Early[ErrorCode | list[ErrorCode]]
 else:
-    Base = Coordinator  # a start does not import what it is made for
+    Base = Coordinator  # Startup does not import the type arguments.
 
 NO_EPOCH = -1
 
 
 class TransactionCoordinator(Base):
-    """groups: the coordinator of __consumer_offsets' partitions here. peer: the connection to a broker, for one purpose.
-    version: level of the feature transaction.version now.
+    """The coordinator of transactional IDs.
+
+    Args:
+        groups: This broker's group coordinator.
+        peer: Returns the connection to a broker for a named purpose.
+        version: Returns the current level of the feature transaction.version.
     """
 
     def __init__(
@@ -69,11 +73,11 @@ class TransactionCoordinator(Base):
         )
 
         def make_machine(partition: Partition) -> TransactionMachine:
-            # Imported here, so that a start does not pay for it. What writes markers comes along, or others would wait for
-            # its imports when the first transaction ends.
+            # Import lazily to keep startup fast. Also load the marker writer now, so that its imports do not block the
+            # event loop when the first transaction ends.
             from pykbroker.core.transactions.machine import TransactionMachine, TransactionRules
 
-            self._effects  # noqa: B018 - is made when it is first asked for
+            self._effects  # noqa: B018 - initializes the cached property
             return TransactionMachine(
                 TransactionRules(
                     config.integer("transaction.max.timeout.ms"),
@@ -94,14 +98,14 @@ class TransactionCoordinator(Base):
         )
 
     def finish(self) -> None:
-        """The broker stops: the next one need not write again what stands."""
+        """Write the deferred completion records at shutdown, so that the next coordinator need not resend markers."""
         if self._shards:
             from pykbroker.core.transactions.commands import WriteComplete
 
             for shard in tuple(self._shards.values()):
                 shard.tell(WriteComplete())
 
-    # What follows is made with the first machine.
+    # These are created with the first state machine.
 
     @cached_property
     def _effects(self) -> TransactionEffects:
@@ -119,13 +123,13 @@ class TransactionCoordinator(Base):
             self._image,
             self._partition,
             self._groups,
-            self._elsewhere.write,
+            self._remote.write,
             self._guards.ended,
             self.turns,
         )
 
     @cached_property
-    def _elsewhere(self) -> RemoteTransactions:
+    def _remote(self) -> RemoteTransactions:
         from pykbroker.server.coordinators.remote_transactions import RemoteTransactions
 
         return RemoteTransactions(self._image, self._peer)
@@ -143,10 +147,10 @@ class TransactionCoordinator(Base):
         return Guards(leader_epoch)
 
     def admit(self, command: AddPartitions | VerifyPartitions) -> ErrorCode | list[ErrorCode] | Awaited:
-        """Ask for partitions that this broker leads whether the producer may write to them; never raises.
+        """Add or verify partitions that this broker leads, before a transactional append. This never raises.
 
-        The result is the command's, or a code for what went wrong: NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE ...; or it has
-        to be awaited.
+        Return the command's result, an error code such as COORDINATOR_NOT_AVAILABLE, or a `PendingVerification` to
+        await.
         """
         pending: PendingErrors | None = None
         try:
@@ -158,21 +162,21 @@ class TransactionCoordinator(Base):
                 return error.code
         from pykbroker.server.coordinators.transaction_checks import Awaited, Retries
 
-        async def put() -> ErrorCode | list[ErrorCode]:
+        async def send() -> ErrorCode | list[ErrorCode]:
             nonlocal pending
             first, pending = pending, None
-            return await self._put(command, first)
+            return await self._send(command, first)
 
-        return Awaited(command, put, self._guards, Retries(*self._retries))
+        return Awaited(command, send, self._guards, Retries(*self._retries))
 
     def watch(self, producer_id: int, partitions: Iterable[TopicPartition]) -> AbstractContextManager[Guard]:
-        """For who has to wait between the word that `admit` gave and the append."""
+        """Guard a result of `verify` while the caller waits before its append."""
         return self._guards.watch(producer_id, partitions)
 
-    async def _put(
+    async def _send(
         self, command: AddPartitions | VerifyPartitions, pending: PendingErrors | None
     ) -> ErrorCode | list[ErrorCode]:
-        """pending: the answer, if the coordinator is here and was asked already."""
+        """Run the command on the local or remote coordinator. `pending` is its local result, if it was already posted."""
         try:
             pending = pending or self.post(command.transactional_id, command)
             return pending.result if pending.is_answered else await pending.wait()
@@ -183,6 +187,6 @@ class TransactionCoordinator(Base):
         if state is None or state.leader in (NO_LEADER, self._broker_id):
             return ErrorCode.NOT_COORDINATOR
         try:
-            return await self._elsewhere.add(state.leader, command)
+            return await self._remote.add(state.leader, command)
         except OSError:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE

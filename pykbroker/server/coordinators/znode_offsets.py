@@ -1,7 +1,7 @@
-"""Offsets of the very first clients (OffsetCommit and OffsetFetch v0), kept as znodes as Kafka with ZooKeeper keeps them.
+"""Stores the offsets of OffsetCommit and OffsetFetch v0 in znodes, as Kafka does in ZooKeeper mode.
 
-/consumers/<group>/offsets/<topic>/<partition> holds the offset in decimal text, and nothing else: no metadata, no member, no
-expiry. These groups and those in __consumer_offsets know nothing of each other.
+/consumers/<group>/offsets/<topic>/<partition> holds only the offset as decimal text, with no metadata, membership or
+expiration. These groups are independent of those in __consumer_offsets.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class StoreOffsets:
         self._rules = rules
 
     async def commit(self, group_id: str, offset: OffsetToCommit) -> ErrorCode:
-        """Raises: zk.errors of the store itself."""
+        """Store an offset. Errors of the metadata store propagate."""
         if len(offset.metadata or "") > self._rules.offset_metadata_max_bytes:
             return ErrorCode.OFFSET_METADATA_TOO_LARGE
         if not is_name(group_id):
@@ -32,13 +32,13 @@ class StoreOffsets:
             await self._store.set(path, text)
         except NoNode:
             for parent in parents:
-                await self._ensure(parent, None)
-            if not await self._ensure(path, text):
-                await self._store.set(path, text)  # somebody else was faster
+                await self._create_if_missing(parent, None)
+            if not await self._create_if_missing(path, text):
+                await self._store.set(path, text)  # A concurrent commit created it first.
         return ErrorCode.NONE
 
     async def fetch(self, group_id: str, topic: str, partition: int) -> int | None:
-        """None if nothing was committed, or if what stands there is no number."""
+        """Return the committed offset, or None if there is none or the znode does not hold a number."""
         if not is_name(group_id):
             return None
         try:
@@ -47,7 +47,7 @@ class StoreOffsets:
         except (NoNode, ValueError):
             return None
 
-    async def _ensure(self, path: str, data: bytes | None) -> bool:
+    async def _create_if_missing(self, path: str, data: bytes | None) -> bool:
         try:
             await self._store.create(path, data)
         except NodeExists:
@@ -56,5 +56,7 @@ class StoreOffsets:
 
 
 def is_name(group_id: str) -> bool:
-    """May it stand in a path: a group must not reach into other nodes. (Kafka 3.9 lets it.)"""
+    """Return whether the group ID is a single path segment, so that it cannot reach other znodes. Kafka 3.9 does not
+    check.
+    """
     return group_id not in ("", ".", "..") and "/" not in group_id and group_id.isprintable()

@@ -115,7 +115,7 @@ def join(member_id: str = "", **changes: Any) -> Join:
 # --- answers --------------------------------------------------------------------------------------------------------
 
 
-async def test_an_idle_shard_answers_at_once_and_runs_no_task(autojump_clock: MockClock) -> None:
+async def test_idle_shard_replies_inline_without_a_task(autojump_clock: MockClock) -> None:
     async with house() as h:
         pending = h.shard.post(DescribeGroup("g"))
         assert pending.is_answered
@@ -123,7 +123,7 @@ async def test_an_idle_shard_answers_at_once_and_runs_no_task(autojump_clock: Mo
         assert not h.nursery.child_tasks
 
 
-async def test_what_is_applied_is_visible_only_when_it_is_durable(autojump_clock: MockClock) -> None:
+async def test_applied_records_are_visible_only_once_committed(autojump_clock: MockClock) -> None:
     """Also the answer of a command that wrote nothing waits for what it has seen."""
     async with house() as h:
         h.partition.replicates = False
@@ -137,7 +137,7 @@ async def test_what_is_applied_is_visible_only_when_it_is_durable(autojump_clock
         assert (await read.wait())[0].offset == 5
 
 
-async def test_what_gathers_during_replication_goes_into_one_batch(autojump_clock: MockClock) -> None:
+async def test_requests_queued_during_replication_share_one_batch(autojump_clock: MockClock) -> None:
     async with house() as h:
         h.partition.replicates = False
         pendings = [h.shard.post(commit(offset)) for offset in range(10)]
@@ -165,7 +165,7 @@ async def test_many_tombstones_are_split_into_batches(autojump_clock: MockClock)
         assert durable(h.shard.machine) == ({}, {})
 
 
-async def test_batches_are_compressed_as_the_setting_says(autojump_clock: MockClock) -> None:
+async def test_batches_use_the_configured_codec(autojump_clock: MockClock) -> None:
     """offsets.topic.compression.codec"""
     async with house() as h:
         h.shard._options = ShardOptions(codec=Codec.GZIP)
@@ -180,7 +180,7 @@ async def test_batches_are_compressed_as_the_setting_says(autojump_clock: MockCl
 # --- timers ---------------------------------------------------------------------------------------------------------
 
 
-async def test_a_group_of_one_from_join_to_the_end_of_its_session(autojump_clock: MockClock) -> None:
+async def test_single_member_group_from_join_to_session_timeout(autojump_clock: MockClock) -> None:
     async with house(initial_rebalance_delay_ms=3_000) as h:
         started = trio.current_time()
         joined = await h.ask(join())
@@ -194,7 +194,7 @@ async def test_a_group_of_one_from_join_to_the_end_of_its_session(autojump_clock
         assert (await h.ask(DescribeGroup("g"))).state == "Empty"
 
 
-async def test_the_task_ends_when_nothing_is_left_to_wait_for(autojump_clock: MockClock) -> None:
+async def test_background_task_ends_when_idle(autojump_clock: MockClock) -> None:
     async with house() as h:
         await h.ask(commit(1))
         assert len(h.nursery.child_tasks) == 1, "it waits for the offset to expire"
@@ -203,7 +203,7 @@ async def test_the_task_ends_when_nothing_is_left_to_wait_for(autojump_clock: Mo
         assert await h.ask(DescribeGroup("g")) is None
 
 
-async def test_a_heartbeat_that_came_in_time_does_not_lose_to_a_timer(autojump_clock: MockClock) -> None:
+async def test_timely_heartbeat_runs_before_the_session_timer(autojump_clock: MockClock) -> None:
     """While an append hangs, heartbeats wait behind it; they are heard before sessions are looked at."""
     async with house() as h:
         await h.ask(join())
@@ -225,9 +225,7 @@ async def test_a_heartbeat_that_came_in_time_does_not_lose_to_a_timer(autojump_c
 @pytest.mark.parametrize(
     "error", [OSError(28, "No space left on device"), ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)]
 )
-async def test_a_failed_append_is_forgotten_with_the_shard(
-    autojump_clock: MockClock, error: Exception
-) -> None:
+async def test_failed_append_is_discarded_with_the_shard(autojump_clock: MockClock, error: Exception) -> None:
     async with house() as h:
         await h.ask(commit(1))
         h.partition.fails_with = error
@@ -239,7 +237,7 @@ async def test_a_failed_append_is_forgotten_with_the_shard(
         assert h.failures == 1
 
 
-async def test_when_replication_fails_all_that_wait_are_sent_away(autojump_clock: MockClock) -> None:
+async def test_replication_failure_fails_all_waiting_requests(autojump_clock: MockClock) -> None:
     async with house() as h:
         parked = h.shard.post(join())
         h.partition.replicates = False
@@ -252,7 +250,7 @@ async def test_when_replication_fails_all_that_wait_are_sent_away(autojump_clock
                 await pending.wait()
 
 
-async def test_nobody_waits_for_replication_for_ever(autojump_clock: MockClock) -> None:
+async def test_waiting_for_replication_times_out(autojump_clock: MockClock) -> None:
     """offsets.commit.timeout.ms"""
     async with house() as h:
         h.partition.replicates = False
@@ -262,7 +260,7 @@ async def test_nobody_waits_for_replication_for_ever(autojump_clock: MockClock) 
         assert trio.current_time() - started == pytest.approx(5.0)
 
 
-async def test_a_bug_in_the_machine_goes_up_once_and_the_shard_is_replayed(autojump_clock: MockClock) -> None:
+async def test_machine_bug_propagates_once_and_reloads_the_shard(autojump_clock: MockClock) -> None:
     async with house() as h:
         await h.ask(commit(1))
         with pytest.raises(AttributeError):
@@ -272,7 +270,7 @@ async def test_a_bug_in_the_machine_goes_up_once_and_the_shard_is_replayed(autoj
         assert h.committed() == 1
 
 
-async def test_a_closed_shard_sends_away_and_stays_quiet(autojump_clock: MockClock) -> None:
+async def test_closed_shard_rejects_requests(autojump_clock: MockClock) -> None:
     async with house() as h:
         parked = h.shard.post(join())
         await wait_all_tasks_blocked()
@@ -285,7 +283,7 @@ async def test_a_closed_shard_sends_away_and_stays_quiet(autojump_clock: MockClo
             pytest.fail("somebody still waits")
 
 
-async def test_a_shard_that_waits_for_the_controller_can_be_closed(autojump_clock: MockClock) -> None:
+async def test_shard_waiting_for_the_controller_can_be_closed(autojump_clock: MockClock) -> None:
     """Another broker leads by now, and nothing may ever happen to the partition here again."""
     async with house() as h:
         await h.ask(commit(7))
@@ -298,8 +296,8 @@ async def test_a_shard_that_waits_for_the_controller_can_be_closed(autojump_cloc
         assert not h.nursery.child_tasks
 
 
-async def test_too_many_in_the_mailbox_are_refused(autojump_clock: MockClock, monkeypatch: Any) -> None:
-    monkeypatch.setattr("pykbroker.server.coordinators.shard.MAX_MAIL", 3)
+async def test_full_queue_rejects_requests(autojump_clock: MockClock, monkeypatch: Any) -> None:
+    monkeypatch.setattr("pykbroker.server.coordinators.shard.MAX_QUEUED_REQUESTS", 3)
     async with house() as h:
         h.partition.replicates = False
         for n in range(4):
@@ -311,7 +309,7 @@ async def test_too_many_in_the_mailbox_are_refused(autojump_clock: MockClock, mo
 # --- who waits and goes ---------------------------------------------------------------------------------------------
 
 
-async def test_nothing_is_left_of_a_caller_that_is_cancelled(autojump_clock: MockClock) -> None:
+async def test_cancelled_caller_leaves_no_state(autojump_clock: MockClock) -> None:
     """A connection that closes while its JoinGroup waits."""
     async with house(initial_rebalance_delay_ms=3_000) as h:
         with trio.move_on_after(1):
@@ -324,7 +322,7 @@ async def test_nothing_is_left_of_a_caller_that_is_cancelled(autojump_clock: Moc
 # --- loading --------------------------------------------------------------------------------------------------------
 
 
-async def test_a_restart_replays_the_log(autojump_clock: MockClock) -> None:
+async def test_restart_replays_the_log(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     async with house(partition) as h:
         await h.ask(join())
@@ -339,7 +337,7 @@ async def test_a_restart_replays_the_log(autojump_clock: MockClock) -> None:
         assert (await h.ask(DescribeGroup("g"))).state == "Empty"
 
 
-async def test_who_waits_too_long_for_a_shard_that_loads_is_told_to_come_back(
+async def test_slow_load_returns_load_in_progress(
     autojump_clock: MockClock,
 ) -> None:
     partition = MemoryPartition()
@@ -354,7 +352,7 @@ async def test_who_waits_too_long_for_a_shard_that_loads_is_told_to_come_back(
         assert h.committed() == 7, "who was sent away is forgotten"
 
 
-async def test_a_load_that_fails_sends_away_who_waits(autojump_clock: MockClock) -> None:
+async def test_failed_load_fails_waiting_requests(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     async with house(partition) as h:
         await h.ask(commit(7))
@@ -364,7 +362,7 @@ async def test_a_load_that_fails_sends_away_who_waits(autojump_clock: MockClock)
             await h.ask(DescribeGroup("g"))
 
 
-async def test_topics_deleted_while_loading_are_seen_to_afterwards(autojump_clock: MockClock) -> None:
+async def test_topic_deletion_during_loading_is_applied_afterwards(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     async with house(partition) as h:
         await h.ask(commit(7))
@@ -374,7 +372,7 @@ async def test_topics_deleted_while_loading_are_seen_to_afterwards(autojump_cloc
         assert h.committed() == -1
 
 
-async def test_a_log_that_cannot_be_read_is_not_served(autojump_clock: MockClock) -> None:
+async def test_unreadable_log_closes_the_shard(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     async with house(partition) as h:
         await h.ask(commit(7))
@@ -385,7 +383,7 @@ async def test_a_log_that_cannot_be_read_is_not_served(autojump_clock: MockClock
             h.shard.post(DescribeGroup("g"))
 
 
-async def test_records_of_other_protocols_and_null_keys_are_passed_over(autojump_clock: MockClock) -> None:
+async def test_unknown_record_types_and_null_keys_are_skipped(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     async with house(partition) as h:
         await h.ask(commit(7))
@@ -418,7 +416,7 @@ UNUSABLE = {
 
 
 @pytest.mark.parametrize("what", UNUSABLE)
-async def test_a_record_that_cannot_be_used_is_passed_over_and_told(
+async def test_invalid_record_is_skipped_and_logged(
     autojump_clock: MockClock, caplog: pytest.LogCaptureFixture, what: str
 ) -> None:
     """Whoever may write to the topic can write anything; the other groups of the partition are served."""
@@ -432,11 +430,11 @@ async def test_a_record_that_cannot_be_used_is_passed_over_and_told(
         assert h.committed() == 7
     lines = [line.getMessage() for line in caplog.records]
     assert len(lines) == 2, lines
-    assert "1 records or batches that cannot be read or applied were passed over" in lines[0]
-    assert "the first is the record at offset 0: " in lines[0]
+    assert "Skipped 1 invalid records or batches" in lines[0]
+    assert "the first was the record at offset 0: " in lines[0]
 
 
-async def test_a_batch_that_cannot_be_read_is_passed_over(autojump_clock: MockClock) -> None:
+async def test_unreadable_batch_is_skipped(autojump_clock: MockClock) -> None:
     partition = MemoryPartition()
     whole = build_batch([Record(0, 0, b"key", b"value")])
     rest = whole[21:-3] + b"\xff\xff\xff"
@@ -447,7 +445,7 @@ async def test_a_batch_that_cannot_be_read_is_passed_over(autojump_clock: MockCl
 
 
 @pytest.mark.parametrize("generation", [2**31 - 1, -(2**31)])
-async def test_a_group_at_the_end_of_its_numbers_begins_anew(
+async def test_stored_group_at_the_generation_limit_does_not_fail_the_shard(
     autojump_clock: MockClock, generation: int
 ) -> None:
     partition = MemoryPartition()
@@ -468,7 +466,7 @@ class Faulty(GroupMachine):
         raise AssertionError("a bug")
 
 
-async def test_a_bug_at_the_begin_ends_that_shard_at_most(autojump_clock: MockClock) -> None:
+async def test_bug_during_activation_closes_only_that_shard(autojump_clock: MockClock) -> None:
     """With an empty log it begins where the image is taken in, else in a task of the broker's own nursery."""
     log = MemoryLog()
     for _ in range(2):
@@ -489,7 +487,7 @@ async def test_a_bug_at_the_begin_ends_that_shard_at_most(autojump_clock: MockCl
             await h.ask(commit(7))
 
 
-async def test_a_bug_in_what_nobody_waits_for_goes_up_to_nobody(autojump_clock: MockClock) -> None:
+async def test_bug_in_an_internal_command_does_not_propagate(autojump_clock: MockClock) -> None:
     """Such as the deletion of a topic, which is not the one to fail."""
     async with house() as h:
         await h.ask(commit(1))
@@ -500,7 +498,7 @@ async def test_a_bug_in_what_nobody_waits_for_goes_up_to_nobody(autojump_clock: 
 
 
 @pytest.mark.parametrize(("marker", "offset"), [(b"\0\0\0\1", 7), (b"\0\0\0\0", -1), (None, -1)])
-async def test_offsets_of_a_transaction_count_once_it_is_committed(
+async def test_transactional_offsets_take_effect_on_commit(
     autojump_clock: MockClock, marker: bytes | None, offset: int
 ) -> None:
     source = MemoryPartition()

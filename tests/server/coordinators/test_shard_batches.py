@@ -131,7 +131,7 @@ class Desk:
         return await self.shard.post(command).wait()
 
 
-async def test_an_end_that_comes_late_does_not_end_the_next_transaction(autojump_clock: MockClock) -> None:
+async def test_late_marker_does_not_end_the_next_transaction(autojump_clock: MockClock) -> None:
     """Also when both wait for replication and are taken in together."""
     later = ANNA._replace(epoch=ANNA.epoch + 1)
     async with trio.open_nursery() as nursery:
@@ -153,7 +153,7 @@ async def test_an_end_that_comes_late_does_not_end_the_next_transaction(autojump
         assert await desk.ask(Look()) == ("a", "x", "b")
 
 
-async def test_batches_of_transactions_carry_their_producer_and_end_with_a_marker(
+async def test_transactional_batches_carry_their_producer_and_end_with_a_marker(
     autojump_clock: MockClock,
 ) -> None:
     async with trio.open_nursery() as nursery:
@@ -198,7 +198,7 @@ async def test_commands_of_one_turn_keep_their_order_in_the_log(autojump_clock: 
         assert await again.ask(Look()) == ("first", "a", "b", "d", "c", "e")
 
 
-async def test_effects_begin_when_what_they_follow_from_is_durable(autojump_clock: MockClock) -> None:
+async def test_effects_start_after_their_records_are_committed(autojump_clock: MockClock) -> None:
     async with trio.open_nursery() as nursery:
         desk = Desk(MemoryPartition(), nursery)
         desk.partition.replicates = False
@@ -215,7 +215,7 @@ async def test_effects_begin_when_what_they_follow_from_is_durable(autojump_cloc
         assert await asked.wait() == "news"
 
 
-async def test_too_few_replicas_refuse_those_who_write_and_nobody_else(autojump_clock: MockClock) -> None:
+async def test_under_min_isr_rejects_writes_but_not_reads(autojump_clock: MockClock) -> None:
     async with trio.open_nursery() as nursery:
         desk = Desk(MemoryPartition(), nursery)
         await desk.ask(Note("a"))
@@ -232,7 +232,7 @@ async def test_too_few_replicas_refuse_those_who_write_and_nobody_else(autojump_
         assert desk.failures == 0
 
 
-async def test_after_a_replay_replies_wait_for_what_is_not_committed_yet(autojump_clock: MockClock) -> None:
+async def test_replies_after_replay_wait_for_uncommitted_records(autojump_clock: MockClock) -> None:
     """The new leader has records of the old one that its followers may lack."""
     async with trio.open_nursery() as nursery:
         desk = Desk(MemoryPartition(), nursery)
@@ -248,13 +248,13 @@ async def test_after_a_replay_replies_wait_for_what_is_not_committed_yet(autojum
         assert await looked.wait() == ("a",)
 
 
-async def test_who_waits_too_long_for_replication_is_told_and_nothing_is_lost(
+async def test_replication_timeout_fails_the_request_and_keeps_its_records(
     autojump_clock: MockClock,
 ) -> None:
     async with trio.open_nursery() as nursery:
         desk = Desk(MemoryPartition(), nursery)
         desk.partition.replicates = False
-        with pytest.raises(ApiError, match="not replicated in time"):
+        with pytest.raises(ApiError, match="did not complete in time"):
             await desk.ask(Note("a"))
         desk.partition.replicates = True
         desk.partition.replicate()

@@ -12,7 +12,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/coordinators/shard_replay.py",
-                "            yield key, found, Producer(producer_id, NO_PRODUCER_EPOCH)\n",
+                "            yield key, entry, Producer(producer_id, NO_PRODUCER_EPOCH)\n",
                 "",
             ),
         ),
@@ -24,8 +24,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/coordinators/shard.py",
-                "return self._long is not None or self._applied_upto > self._partition.high_watermark",
-                "return self._long is not None",
+                "return self._large_decision is not None or self._applied_end_offset > self._partition.high_watermark",
+                "return self._large_decision is not None",
             ),
         ),
     ),

@@ -12,8 +12,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/transactions/machine.py",
-                ("if transaction.state in DECIDED:\n                turn.out.effects"),
-                ("if transaction.state is State.PREPARE_COMMIT:\n                turn.out.effects"),
+                ("if transaction.state in DECIDED:\n                ctx.out.effects"),
+                ("if transaction.state is State.PREPARE_COMMIT:\n                ctx.out.effects"),
             ),
         ),
     ),
@@ -26,7 +26,7 @@ BUGS = (
                 "pykbroker/core/transactions/machine.py",
                 (
                     "            elif transaction.state is State.ONGOING:\n"
-                    "                turn.out.timers.append(timeout_of(transaction, now_ms))\n"
+                    "                ctx.out.timers.append(timeout_of(transaction, now_ms))\n"
                 ),
                 "",
             ),
@@ -51,7 +51,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/server/coordinators/markers.py",
-                "            await here.wait_high_watermark(upto, cuts)\n",
+                "            await local.wait_high_watermark(end_offset, truncations)\n",
                 "",
             ),
         ),
@@ -99,8 +99,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/transactions/machine.py",
-                ('ms"\n        )\n        self._decide(turn, old, False, raises_epoch=True)'),
-                ('ms"\n        )\n        self._decide(turn, old, False, raises_epoch=False)'),
+                ('ms"\n        )\n        self._prepare(ctx, old, False, raises_epoch=True)'),
+                ('ms"\n        )\n        self._prepare(ctx, old, False, raises_epoch=False)'),
             ),
         ),
     ),

@@ -190,7 +190,9 @@ async def test_a_disk_fills_up_during_a_transaction(
         await trio.sleep(25)
         disk.capacity = None
     assert [value for _, value in await producer.committed("t")] == [b"one"]
-    assert caplog.text.count("is replayed anew") <= 3, "the coordinator begins anew with each attempt"
+    assert caplog.text.count("Reloading the coordinator state") <= 3, (
+        "the coordinator begins anew with each attempt"
+    )
 
 
 @on_cluster(SETTINGS)

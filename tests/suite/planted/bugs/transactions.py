@@ -57,7 +57,7 @@ BUGS = (
             Edit(
                 MACHINE,
                 "old.partitions | command.partitions, old.started_ms",
-                "old.partitions | command.partitions, turn.now_ms",
+                "old.partitions | command.partitions, ctx.now_ms",
             ),
         ),
     ),
@@ -129,8 +129,8 @@ BUGS = (
         edits=(
             Edit(
                 MACHINE,
-                'ms"\n        )\n        self._decide(turn, old, False, raises_epoch=True)',
-                'ms"\n        )\n        self._decide(turn, old, False, raises_epoch=False)',
+                'ms"\n        )\n        self._prepare(ctx, old, False, raises_epoch=True)',
+                'ms"\n        )\n        self._prepare(ctx, old, False, raises_epoch=False)',
             ),
         ),
     ),
@@ -141,8 +141,8 @@ BUGS = (
         edits=(
             Edit(
                 FENCING,
-                "old.client_version >= RAISES_EPOCH and present.epoch == asked.epoch + 1",
-                "old.client_version > RAISES_EPOCH and present.epoch == asked.epoch + 1",
+                "old.client_version >= RAISES_EPOCH and current.epoch == requested.epoch + 1",
+                "old.client_version > RAISES_EPOCH and current.epoch == requested.epoch + 1",
             ),
         ),
     ),
