@@ -1,20 +1,22 @@
-"""Fetch sessions (KIP-227): a fetcher names its partitions once, then only what changed on either side.
+"""Incremental fetch sessions (KIP-227): a fetcher lists its partitions once, and then both sides send only changes.
 
-Theory of operation. A fetch with session epoch 0 is full: it lists every partition, and its answer may carry the id of
-a new session that remembers them. From then on epochs count 1, 2, ...: such a fetch is incremental, its partitions are
-added to or changed in the session, its forgotten ones leave it, all that the session holds are read, and the answer
-leaves out each partition that has neither records, nor an error, nor a moved high watermark or log start offset. A fetch
-that leaves its session without a partition ends it, and is served without one: what it names itself is read. Epoch
--1 closes a session and is served without one; that is also what versions below 7 look like.
+The session epoch of a request selects its type:
 
-A request passes through twice: `begin` says which partitions to read, `finish` which answers to send. The machine holds
-no clock, no randomness and no log: they come in as arguments. `finish` may come long after `begin` (the fetch waited),
-and another connection may have used the session meanwhile: then the epoch has moved on, and the later answer is an
-error.
+- 0 is a full fetch. It lists every partition, and the response may carry the ID of a new session.
+- 1, 2, ... is an incremental fetch. It adds, updates and removes partitions of the session, and all of them are read.
+  The response omits partitions with no records, no error, and an unchanged high watermark and log start offset. If the
+  session becomes empty, it is closed, and the partitions in the request are read without a session.
+- -1 closes the session, if any, and fetches without one. Requests before v7 behave like this.
 
-The cache is bounded. A new session pushes out the one that was unused for longest when that one is stale, else the
-smallest of the sessions that have lived long enough, if it is smaller than the new one; followers go before consumers.
-Otherwise the fetcher gets no session and simply stays with full fetches. (Kafka: FetchSession.scala)
+`begin` returns the partitions to read, and `finish` selects the responses to send. The time, random numbers and log
+data are passed in. A fetch may wait long between the two calls. If another connection uses the session meanwhile, the
+epoch advances and the waiting fetch gets an error.
+
+The cache is bounded. A new session evicts the least recently used one if that is stale. Otherwise it evicts the
+smallest session that is old enough, if that is smaller than the new one. Followers have priority over consumers. If
+nothing can be evicted, the fetcher continues with full fetches.
+
+Kafka counterpart: FetchSession.scala.
 """
 
 from __future__ import annotations
@@ -31,19 +33,22 @@ NO_SESSION = 0
 INITIAL_EPOCH = 0
 FINAL_EPOCH = -1
 MAX_EPOCH = 2**31 - 1
-MOST_PARTITIONS = 100_000  # a quarter of a kilobyte each
+MAX_CACHED_PARTITIONS = 100_000  # Each takes about 250 bytes.
 EVICTION_MS = 120_000
-"""How long a session is safe from being pushed out by a bigger one, and after how long without use it is stale."""
+"""How long a new session is protected from eviction by a larger one, and how long until an unused one is stale."""
 
 SessionKey = tuple[str | bytes, int]
 
 
 class SessionPartition:
-    """One partition that a fetcher reads: what it asked last, and what it was told last.
+    """One partition of a fetch, with what was last requested and last sent. Kafka counterpart: CachedPartition.
 
-    topic: the name, None while only the id is known. topic_id: 16 bytes, zero where the request spoke in names.
-    sent_high_watermark, sent_log_start_offset: of the last answer, -1: none, or an error. is_told: it was answered since it
-    asked last, so that nothing is to be said before something moves.
+    Attributes:
+        topic: The topic name, or None while only the ID is known.
+        topic_id: All zero if the request uses topic names.
+        sent_high_watermark, sent_log_start_offset: From the last response, or -1 before the first. An error resets the
+            high watermark to -1.
+        is_reported: Whether the current request parameters got a response, so that only changes need to be sent.
     """
 
     __slots__ = (
@@ -61,26 +66,26 @@ class SessionPartition:
         "topic_id",
     )
 
-    def __init__(self, topic: str | None, topic_id: bytes, key: SessionKey, asked: FetchPartition) -> None:
+    def __init__(self, topic: str | None, topic_id: bytes, key: SessionKey, entry: FetchPartition) -> None:
         self.topic = topic
         self.topic_id = topic_id
-        self.index: int = asked.partition
+        self.index: int = entry.partition
         self.key = key
         self.sent_high_watermark = -1
         self.sent_log_start_offset = -1
-        self.ask(asked)
+        self.ask(entry)
 
-    def ask(self, asked: FetchPartition) -> None:
-        """Take over what a request's FetchPartition asks for."""
-        self.fetch_offset: int = asked.fetch_offset
-        self.max_bytes: int = asked.partition_max_bytes
-        self.current_leader_epoch: int = asked.current_leader_epoch
-        self.last_fetched_epoch: int = asked.last_fetched_epoch
-        self.log_start_offset: int = asked.log_start_offset  # of a follower
+    def ask(self, entry: FetchPartition) -> None:
+        """Copy the request parameters from a FetchPartition."""
+        self.fetch_offset: int = entry.fetch_offset
+        self.max_bytes: int = entry.partition_max_bytes
+        self.current_leader_epoch: int = entry.current_leader_epoch
+        self.last_fetched_epoch: int = entry.last_fetched_epoch
+        self.log_start_offset: int = entry.log_start_offset  # Only followers send it.
         self.is_told = False
 
     def ask_like(self, other: SessionPartition) -> None:
-        """Take over what another request for the same partition asks for."""
+        """Copy the request parameters from a later request for the same partition."""
         self.fetch_offset = other.fetch_offset
         self.max_bytes = other.max_bytes
         self.current_leader_epoch = other.current_leader_epoch
@@ -88,32 +93,32 @@ class SessionPartition:
         self.log_start_offset = other.log_start_offset
         self.is_told = False
 
-    def take_answer(self, answer: PartitionData) -> bool:
-        """Remember a FetchResponse.PartitionData; True if the fetcher has to see it."""
-        if answer.error_code:
-            # Forget the high watermark, so that the partition is sent once more when the error is over.
+    def take_answer(self, response: PartitionData) -> bool:
+        """Record the partition's response, and return whether it must be sent."""
+        if response.error_code:
+            # Reset the high watermark, so that the partition is sent again once the error clears.
             self.sent_high_watermark = -1
-            self.sent_log_start_offset = answer.log_start_offset
+            self.sent_log_start_offset = response.log_start_offset
             self.is_told = False
             return True
         self.is_told = True
-        moved = (
-            self.sent_high_watermark != answer.high_watermark
-            or self.sent_log_start_offset != answer.log_start_offset
+        has_changed = (
+            self.sent_high_watermark != response.high_watermark
+            or self.sent_log_start_offset != response.log_start_offset
         )
-        if moved:
-            self.sent_high_watermark = answer.high_watermark
-            self.sent_log_start_offset = answer.log_start_offset
+        if has_changed:
+            self.sent_high_watermark = response.high_watermark
+            self.sent_log_start_offset = response.log_start_offset
         return (
-            moved
-            or bool(answer.records)
-            or answer.preferred_read_replica >= 0
-            or answer.diverging_epoch.epoch >= 0
+            has_changed
+            or bool(response.records)
+            or response.preferred_read_replica >= 0
+            or response.diverging_epoch.epoch >= 0
         )
 
 
 class FetchSession:
-    """What one fetcher reads; `epoch` is what its next request has to carry."""
+    """The partitions of one fetcher. Its next request must carry `epoch`."""
 
     __slots__ = ("created_ms", "epoch", "id", "last_used_ms", "partitions", "privileged", "uses_topic_ids")
 
@@ -135,15 +140,17 @@ class FetchSession:
 
     @property
     def worth(self) -> tuple[bool, int, int]:
-        """What is least goes first when room is needed."""
+        """The eviction order: the session with the lowest value is evicted first."""
         return self.privileged, len(self.partitions), self.id
 
 
 class FetchPlan:
-    """What one request reads, between `begin` and `finish`.
+    """The state of one request between `begin` and `finish`. Kafka counterpart: FetchContext.
 
-    error: of the whole request; then there is nothing to read. session: None for a request served without one.
-    expected_epoch: what the session's epoch still has to be when the answer is ready.
+    Attributes:
+        error: A top-level error. If it is set, nothing is read.
+        session: None for a full or sessionless fetch.
+        expected_epoch: The epoch that the session must still have when the response is ready.
     """
 
     __slots__ = ("error", "expected_epoch", "partitions", "privileged", "session", "wants_session")
@@ -166,43 +173,43 @@ class FetchPlan:
 
 
 Answers = list[tuple[SessionPartition, "PartitionData"]]
-"""Each partition with its FetchResponse.PartitionData, in the order of the plan."""
+"""Each partition with its response, in the order of the plan."""
 
 
 class FetchSessions:
-    """The cache of sessions of one broker.
+    """The fetch session cache of one broker.
 
-    max_sessions: `max.incremental.fetch.session.cache.slots`. new_id: a random number; any int, taken modulo 2**31.
-    partition_count: of all sessions.
+    All sessions together hold at most MAX_CACHED_PARTITIONS. A fetcher that would exceed this gets no session.
 
-    All sessions together have MOST_PARTITIONS at most. Who wants more is served without one, and names its partitions
-    each time.
+    Args:
+        max_sessions: max.incremental.fetch.session.cache.slots.
+        new_id: Returns a random integer, which is taken modulo 2**31.
     """
 
     def __init__(self, max_sessions: int, new_id: Callable[[], int]) -> None:
         self._max_sessions = max_sessions
         self._new_id = new_id
         self.partition_count = 0
-        # Both hold the same sessions: in the order of their making, and with the longest unused one first.
+        # The same sessions in order of creation, and in order of last use.
         self._sessions: dict[int, FetchSession] = {}
         self._by_use: dict[int, FetchSession] = {}
 
     def begin(
         self,
         request: FetchRequest,
-        named: Mapping[SessionKey, SessionPartition],
+        requested: Mapping[SessionKey, SessionPartition],
         uses_topic_ids: bool,
         privileged: bool,
         now_ms: int,
     ) -> FetchPlan:
-        """Which partitions a FetchRequest reads. named: `partitions_of` it. privileged: it comes from a follower."""
+        """Return the plan for a request. `requested` comes from `requested_partitions`, and followers are `privileged`."""
         session_id: int = request.session_id
         epoch: int = request.session_epoch
         if epoch in (FINAL_EPOCH, INITIAL_EPOCH):
             if session_id != NO_SESSION:
                 self._remove(session_id)
             return FetchPlan(
-                list(named.values()),
+                list(requested.values()),
                 wants_session=epoch == INITIAL_EPOCH,
                 privileged=privileged,
             )
@@ -213,26 +220,26 @@ class FetchSessions:
             return FetchPlan([], error=ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if session.uses_topic_ids != uses_topic_ids:
             return FetchPlan([], error=ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
-        return self._begin_incremental(session, request, named, now_ms)
+        return self._begin_incremental(session, request, requested, now_ms)
 
     def _begin_incremental(
         self,
         session: FetchSession,
         request: FetchRequest,
-        named: Mapping[SessionKey, SessionPartition],
+        requested: Mapping[SessionKey, SessionPartition],
         now_ms: int,
     ) -> FetchPlan:
         partitions = session.partitions
-        if named and self.partition_count + len(named) > MOST_PARTITIONS:
+        if requested and self.partition_count + len(requested) > MAX_CACHED_PARTITIONS:
             self._remove(session.id)
             return FetchPlan([], error=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         count_before = len(partitions)
-        for key, asked in named.items():
-            known = partitions.get(key)
-            if known is None:
-                partitions[key] = asked
+        for key, entry in requested.items():
+            cached = partitions.get(key)
+            if cached is None:
+                partitions[key] = entry
             else:
-                known.ask_like(asked)
+                cached.ask_like(entry)
         for forgotten in request.forgotten_topics_data or ():
             name = forgotten.topic_id if session.uses_topic_ids else forgotten.topic
             for index in forgotten.partitions:
@@ -240,55 +247,57 @@ class FetchSessions:
         self.partition_count += len(partitions) - count_before
         if not partitions:
             self._remove(session.id)
-            return FetchPlan(list(named.values()))
+            return FetchPlan(list(requested.values()))
         session.last_used_ms = now_ms
         self._by_use[session.id] = self._by_use.pop(session.id)
         session.epoch = next_epoch(session.epoch)
         return FetchPlan(list(partitions.values()), session=session)
 
     def finish(
-        self, plan: FetchPlan, answers: Answers, uses_topic_ids: bool, now_ms: int
+        self, plan: FetchPlan, responses: Answers, uses_topic_ids: bool, now_ms: int
     ) -> tuple[ErrorCode, int, Answers]:
-        """Error of the whole answer, the session id in it, and the partitions that it has to carry."""
+        """Return the top-level error, the session ID and the partitions that the response must include."""
         if plan.error:
             return plan.error, NO_SESSION, []
         session = plan.session
         if session is None:
             if not plan.wants_session:
-                return ErrorCode.NONE, NO_SESSION, answers
-            return ErrorCode.NONE, self._create(plan, answers, uses_topic_ids, now_ms), answers
+                return ErrorCode.NONE, NO_SESSION, responses
+            return ErrorCode.NONE, self._create(plan, responses, uses_topic_ids, now_ms), responses
         if session.epoch != plan.expected_epoch:
             return ErrorCode.INVALID_FETCH_SESSION_EPOCH, session.id, []
         sent: Answers = []
         partitions = session.partitions
-        for pair in answers:
-            partition, answer = pair
-            if partition.take_answer(answer):
+        for pair in responses:
+            partition, response = pair
+            if partition.take_answer(response):
                 sent.append(pair)
-                if answer.records and partitions.pop(partition.key, None) is not None:
-                    # To the end of the line, so that a small max_bytes does not starve the others.
+                if response.records and partitions.pop(partition.key, None) is not None:
+                    # Move it to the end, so that a small max_bytes does not starve the other partitions.
                     partitions[partition.key] = partition
         return ErrorCode.NONE, session.id, sent
 
     def hold_back(self, plan: FetchPlan) -> tuple[ErrorCode, int, Answers]:
-        """As `finish`, for a fetcher that has to wait before it is answered: it is told nothing, and gets no session."""
+        """Like `finish`, but for a throttled fetch, which gets an empty response and no new session."""
         session = plan.session
         if session is None:
             return ErrorCode.NONE, NO_SESSION, []
-        is_other = session.epoch != plan.expected_epoch
-        return ErrorCode.INVALID_FETCH_SESSION_EPOCH if is_other else ErrorCode.NONE, session.id, []
+        is_stale = session.epoch != plan.expected_epoch
+        return ErrorCode.INVALID_FETCH_SESSION_EPOCH if is_stale else ErrorCode.NONE, session.id, []
 
-    def _create(self, plan: FetchPlan, answers: Answers, uses_topic_ids: bool, now_ms: int) -> int:
-        count = len(answers)
-        if count > MOST_PARTITIONS:
+    def _create(self, plan: FetchPlan, responses: Answers, uses_topic_ids: bool, now_ms: int) -> int:
+        count = len(responses)
+        if count > MAX_CACHED_PARTITIONS:
             return NO_SESSION
-        while len(self._sessions) >= self._max_sessions or self.partition_count + count > MOST_PARTITIONS:
+        while (
+            len(self._sessions) >= self._max_sessions or self.partition_count + count > MAX_CACHED_PARTITIONS
+        ):
             if not self._evict_for((plan.privileged, count, 0), plan.privileged, now_ms):
                 return NO_SESSION
         partitions: dict[SessionKey, SessionPartition] = {}
-        for partition, answer in answers:
-            partition.sent_high_watermark = -1 if answer.error_code else answer.high_watermark
-            partition.sent_log_start_offset = answer.log_start_offset
+        for partition, response in responses:
+            partition.sent_high_watermark = -1 if response.error_code else response.high_watermark
+            partition.sent_log_start_offset = response.log_start_offset
             partitions[partition.key] = partition
         session_id = NO_SESSION
         while session_id == NO_SESSION or session_id in self._sessions:
@@ -298,17 +307,17 @@ class FetchSessions:
         self.partition_count += len(partitions)
         return session_id
 
-    def _evict_for(self, worth: tuple[bool, int, int], privileged: bool, now_ms: int) -> bool:
-        """Make room for a session of this worth; False if all that are there are worth more."""
-        longest_unused = next(iter(self._by_use.values()), None)
-        if longest_unused is None:
+    def _evict_for(self, priority: tuple[bool, int, int], privileged: bool, now_ms: int) -> bool:
+        """Evict one session for a new one of this priority, and return whether that was possible."""
+        least_recently_used = next(iter(self._by_use.values()), None)
+        if least_recently_used is None:
             return False
         victim: FetchSession | None = None
-        if now_ms - longest_unused.last_used_ms > EVICTION_MS:
-            victim = longest_unused
+        if now_ms - least_recently_used.last_used_ms > EVICTION_MS:
+            victim = least_recently_used
         else:
             victim = min(self._evictable(privileged, now_ms), key=lambda each: each.worth, default=None)
-            if victim is not None and worth < victim.worth:
+            if victim is not None and priority < victim.worth:
                 victim = None
         if victim is None:
             return False
@@ -316,12 +325,12 @@ class FetchSessions:
         return True
 
     def _evictable(self, privileged: bool, now_ms: int) -> Iterable[FetchSession]:
-        """Sessions that have had their time; a follower may push out a consumer of any age."""
+        """Yield the sessions that are old enough to evict. A follower may also evict a consumer of any age."""
         for session in self._sessions.values():
             if now_ms - session.created_ms > EVICTION_MS:
                 yield session
             elif not privileged:
-                return  # in the order of their making: all that follow are younger, so a full cache costs nothing
+                return  # All later sessions are younger, so a full cache needs no scan.
             elif not session.privileged:
                 yield session
 
@@ -333,19 +342,19 @@ class FetchSessions:
 
 
 def next_epoch(epoch: int) -> int:
-    """1 follows the greatest: 0 and -1 have meanings of their own."""
+    """Return the next session epoch, which wraps to 1 because 0 and -1 are special."""
     return 1 if epoch >= MAX_EPOCH else epoch + 1
 
 
 def partitions_of(request: FetchRequest, uses_topic_ids: bool) -> dict[SessionKey, SessionPartition]:
-    """The request's partitions; one named twice counts once, as it was named last."""
-    found: dict[SessionKey, SessionPartition] = {}
+    """Return the request's partitions. If one is listed twice, the last entry wins."""
+    partitions: dict[SessionKey, SessionPartition] = {}
     for topic in request.topics:
         name, topic_id = (None, topic.topic_id) if uses_topic_ids else (topic.topic, _ZERO_ID)
-        for asked in topic.partitions:
-            key: SessionKey = (topic_id if name is None else name, asked.partition)
-            found[key] = SessionPartition(name, topic_id, key, asked)
-    return found
+        for entry in topic.partitions:
+            key: SessionKey = (topic_id if name is None else name, entry.partition)
+            partitions[key] = SessionPartition(name, topic_id, key, entry)
+    return partitions
 
 
 _ZERO_ID = bytes(16)

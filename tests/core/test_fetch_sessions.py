@@ -92,19 +92,19 @@ class Broker:
         return session_id
 
 
-def test_full_fetch_opens_a_session_and_answers_every_partition() -> None:
+def test_full_fetch_opens_a_session_and_returns_every_partition() -> None:
     broker = Broker()
     assert broker.fetch(full(0, 1, 2)) == (ErrorCode.NONE, 100, [0, 1, 2])
     assert broker.sessions.partition_count == 3
 
 
-def test_final_epoch_and_old_versions_are_served_without_a_session() -> None:
+def test_final_epoch_and_old_versions_are_sessionless() -> None:
     broker = Broker()
     assert broker.fetch(full(0, 1, epoch=-1)) == (ErrorCode.NONE, 0, [0, 1])
     assert broker.sessions.partition_count == 0
 
 
-def test_incremental_fetch_answers_only_what_changed() -> None:
+def test_incremental_fetch_returns_only_changes() -> None:
     broker = Broker()
     session = broker.open(0, 1, 2, 3)
     assert broker.fetch(Request(session, 1)) == (ErrorCode.NONE, session, [])
@@ -118,7 +118,7 @@ def test_incremental_fetch_answers_only_what_changed() -> None:
     assert broker.fetch(Request(session, 3)) == (ErrorCode.NONE, session, []), "already told"
 
 
-def test_diverging_epoch_and_preferred_replica_are_always_answered() -> None:
+def test_diverging_epoch_and_preferred_replica_are_always_returned() -> None:
     broker = Broker()
     session = broker.open(0, 1, 2)
     broker.answers = {
@@ -129,7 +129,7 @@ def test_diverging_epoch_and_preferred_replica_are_always_answered() -> None:
     assert broker.fetch(Request(session, 2)) == (ErrorCode.NONE, session, [0, 1])
 
 
-def test_partition_with_an_error_is_answered_each_time_and_once_more_when_it_is_over() -> None:
+def test_partition_error_is_repeated_and_its_recovery_is_reported() -> None:
     broker = Broker()
     broker.answers = {("t", 0): Answer(high_watermark=5)}
     session = broker.open(0)
@@ -154,7 +154,7 @@ def test_partitions_are_added_changed_and_forgotten() -> None:
     assert broker.finish(plan) == (ErrorCode.NONE, session, [5]), "a new partition is told its offsets"
 
 
-def test_partition_that_gave_records_goes_to_the_end_of_the_line() -> None:
+def test_partition_with_records_moves_to_the_end() -> None:
     broker = Broker()
     session = broker.open(0, 1, 2)
     broker.answers = {("t", 0): Answer(records=b"x")}
@@ -162,13 +162,13 @@ def test_partition_that_gave_records_goes_to_the_end_of_the_line() -> None:
     assert [each.index for each in broker.begin(Request(session, 2)).partitions] == [1, 2, 0]
 
 
-def test_partition_named_twice_counts_once_as_named_last() -> None:
+def test_last_entry_of_a_duplicate_partition_wins() -> None:
     broker = Broker()
     plan = broker.begin(Request(topics=[Topic("t", [Asked(0, 1), Asked(1), Asked(0, 2)])]))
     assert [(each.index, each.fetch_offset) for each in plan.partitions] == [(0, 2), (1, 0)]
 
 
-def test_epochs_count_up_and_a_wrong_one_is_refused() -> None:
+def test_epochs_increase_and_a_wrong_one_is_rejected() -> None:
     broker = Broker()
     session = broker.open(0)
     assert broker.fetch(Request(session, 2)) == (ErrorCode.INVALID_FETCH_SESSION_EPOCH, 0, [])
@@ -177,15 +177,15 @@ def test_epochs_count_up_and_a_wrong_one_is_refused() -> None:
     assert broker.fetch(Request(session, 2))[0] == ErrorCode.NONE
 
 
-def test_epoch_after_the_greatest_is_one() -> None:
+def test_epoch_wraps_to_one() -> None:
     assert [next_epoch(1), next_epoch(MAX_EPOCH - 1), next_epoch(MAX_EPOCH)] == [2, MAX_EPOCH, 1]
 
 
-def test_unknown_session_is_refused() -> None:
+def test_unknown_session_is_rejected() -> None:
     assert Broker().fetch(Request(77, 1)) == (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, 0, [])
 
 
-def test_session_of_names_does_not_take_ids_and_the_other_way_round() -> None:
+def test_session_cannot_switch_between_topic_names_and_ids() -> None:
     broker = Broker()
     by_name = broker.open(0)
     assert broker.fetch(Request(by_name, 1), topic_ids=True)[0] == ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
@@ -194,7 +194,7 @@ def test_session_of_names_does_not_take_ids_and_the_other_way_round() -> None:
     assert broker.fetch(Request(by_id, 1), topic_ids=True)[0] == ErrorCode.NONE, "an error changes nothing"
 
 
-def test_answer_of_a_fetch_overtaken_by_another_connection_is_an_error() -> None:
+def test_fetch_overtaken_by_another_connection_gets_an_error() -> None:
     broker = Broker()
     session = broker.open(0)
     waiting = broker.begin(Request(session, 1))
@@ -218,7 +218,7 @@ def test_session_without_partitions_is_closed() -> None:
     assert broker.fetch(Request(session, 2))[0] == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_fetch_that_empties_its_session_is_answered_without_one() -> None:
+def test_fetch_that_empties_its_session_is_sessionless() -> None:
     broker = Broker()
     session = broker.open(0)
     request = Request(session, 1, [Topic("t", [Asked(0, fetch_offset=5), Asked(1)])])
@@ -236,11 +236,11 @@ def test_full_cache_of_young_sessions_gives_no_session() -> None:
     assert broker.fetch(full(0, 1, 2)) == (ErrorCode.NONE, 0, [0, 1, 2])
 
 
-def test_no_slots_at_all_gives_no_session() -> None:
+def test_cache_without_slots_gives_no_session() -> None:
     assert Broker(slots=0).fetch(full(0)) == (ErrorCode.NONE, 0, [0])
 
 
-def test_stale_session_gives_way_to_any() -> None:
+def test_stale_session_is_evicted_by_any_new_one() -> None:
     broker = Broker(slots=2)
     stale, used = broker.open(0, 1, 2), broker.open(0)
     broker.now_ms = EVICTION_MS
@@ -251,7 +251,7 @@ def test_stale_session_gives_way_to_any() -> None:
     assert broker.fetch(Request(used, 2))[0] == ErrorCode.NONE
 
 
-def test_old_session_gives_way_to_a_bigger_one_the_smallest_first() -> None:
+def test_smallest_old_session_is_evicted_by_a_larger_one() -> None:
     broker = Broker(slots=2)
     small, big = broker.open(0), broker.open(0, 1, 2)
     broker.now_ms = EVICTION_MS
@@ -263,7 +263,7 @@ def test_old_session_gives_way_to_a_bigger_one_the_smallest_first() -> None:
     assert broker.open(5) == 0, "smaller than the old one that is left"
 
 
-def test_follower_pushes_out_a_young_consumer_but_no_young_follower() -> None:
+def test_follower_evicts_a_young_consumer_but_no_young_follower() -> None:
     broker = Broker(slots=2)
     consumer = broker.open(0, 1, 2)
     broker.open(0, privileged=True)
@@ -272,7 +272,7 @@ def test_follower_pushes_out_a_young_consumer_but_no_young_follower() -> None:
     assert broker.open(0, 1, privileged=True) == 0
 
 
-def test_session_id_is_never_zero_nor_taken() -> None:
+def test_session_id_is_nonzero_and_unique() -> None:
     ids = iter([0, 5, 5, 0, 1 << 31, 6 | 1 << 40])
     sessions = FetchSessions(10, lambda: next(ids))
     made = [
@@ -282,9 +282,9 @@ def test_session_id_is_never_zero_nor_taken() -> None:
     assert made == [5, 6]
 
 
-def test_all_sessions_together_have_a_bounded_number_of_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_cached_partitions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Who comes too late is served without a session; what was closed or has grown old makes room."""
-    monkeypatch.setattr("pykbroker.core.fetch_sessions.MOST_PARTITIONS", 5)
+    monkeypatch.setattr("pykbroker.core.fetch_sessions.MAX_CACHED_PARTITIONS", 5)
     broker = Broker(slots=10)
     first, second = broker.open(0, 1), broker.open(0, 1)
     assert 0 not in (first, second)
@@ -296,7 +296,7 @@ def test_all_sessions_together_have_a_bounded_number_of_partitions(monkeypatch: 
     assert broker.open(*range(6)) == 0
 
 
-def test_what_was_told_since_it_was_asked() -> None:
+def test_partition_tracks_whether_its_request_was_reported() -> None:
     """Of such a partition nothing is to be said before something moves."""
     broker = Broker()
     session = broker.open(0, 1, 2)

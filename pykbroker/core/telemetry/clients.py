@@ -1,7 +1,9 @@
-"""The clients that push metrics: when each may, what it has to say, and what it is refused (Kafka: ClientMetricsManager).
+"""Tracks the client instances that push metrics, and validates their requests (KIP-714).
 
-A client asks for its subscription, and pushes at the interval that it is told. It asks again when the broker no longer knows
-the subscription's id. Who comes too early is told so.
+A client requests its subscription and then pushes at the interval that it was given. It requests the subscription again
+when the broker no longer knows its ID. Requests that come too early are throttled.
+
+Kafka counterpart: ClientMetricsManager.
 """
 
 from __future__ import annotations
@@ -16,20 +18,26 @@ from wire.errors import ErrorCode
 from wire.records.batch import Codec
 
 MOST_CLIENTS = 16_384
-SILENCE_MS = 60_000  # after which a client is forgotten, or after three of its intervals
+SILENCE_MS = 60_000  # A client expires after this time or three push intervals, whichever is longer.
 NEVER = -(1 << 62)
-CODECS = (Codec.ZSTD, Codec.LZ4, Codec.GZIP, Codec.SNAPPY)  # the preferred first
+CODECS = (Codec.ZSTD, Codec.LZ4, Codec.GZIP, Codec.SNAPPY)  # In order of preference.
 ASKS_AGAIN = (ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
 
 
 class TelemetryClient:
-    """One instance of a client. about: what is known of it. asked: what it is to push since that round of subscriptions."""
+    """One client instance. Kafka counterpart: ClientMetricsInstance.
+
+    Attributes:
+        attributes: The client's properties, which subscriptions match against.
+        subscription: The metrics that it should push.
+        version: The version of the broker's subscriptions from which `subscription` was computed.
+    """
 
     __slots__ = (
-        "_got_ms",
-        "_is_over",
+        "_is_terminating",
         "_last_error",
         "_pushed_ms",
+        "_subscribed_ms",
         "about",
         "asked",
         "heard_ms",
@@ -37,13 +45,15 @@ class TelemetryClient:
         "round",
     )
 
-    def __init__(self, instance_id: bytes, about: Mapping[str, str], asked: AskedMetrics, round: int) -> None:
+    def __init__(
+        self, instance_id: bytes, attributes: Mapping[str, str], subscription: AskedMetrics, version: int
+    ) -> None:
         self.id = instance_id
-        self.about = about
-        self.asked = asked
-        self.round = round
-        self.heard_ms = self._got_ms = self._pushed_ms = NEVER
-        self._is_over = False
+        self.about = attributes
+        self.asked = subscription
+        self.round = version
+        self.heard_ms = self._subscribed_ms = self._pushed_ms = NEVER
+        self._is_terminating = False
         self._last_error = ErrorCode.NONE
 
     @property
@@ -55,62 +65,70 @@ class TelemetryClient:
         return max(SILENCE_MS, 3 * self.asked.interval_ms)
 
     def _is_due(self, now_ms: int) -> bool:
-        return now_ms - max(self._got_ms, self._pushed_ms) >= self.asked.interval_ms
+        return now_ms - max(self._subscribed_ms, self._pushed_ms) >= self.asked.interval_ms
 
     def ask(self, now_ms: int) -> None:
-        """For its subscription. Raises: ApiError THROTTLING_QUOTA_EXCEEDED."""
+        """Record a GetTelemetrySubscriptions request. Raise ApiError with THROTTLING_QUOTA_EXCEEDED if it is too early."""
         if self._is_due(now_ms):
-            self._got_ms = now_ms
+            self._subscribed_ms = now_ms
         elif self._last_error not in ASKS_AGAIN:
             raise too_early()
         self._last_error = ErrorCode.NONE
 
     def push(self, now_ms: int, subscription_id: int, codec: int, is_last: bool) -> None:
-        """Raises: ApiError INVALID_REQUEST, THROTTLING_QUOTA_EXCEEDED, UNKNOWN_SUBSCRIPTION_ID,
-        UNSUPPORTED_COMPRESSION_TYPE.
+        """Validate and record a PushTelemetry request.
+
+        Raises:
+            ApiError: INVALID_REQUEST, THROTTLING_QUOTA_EXCEEDED, UNKNOWN_SUBSCRIPTION_ID or
+                UNSUPPORTED_COMPRESSION_TYPE.
         """
         try:
-            if self._is_over:
-                raise ApiError(
-                    ErrorCode.INVALID_REQUEST, "the client has said that its last push was the last"
-                )
-            if self._got_ms > self._pushed_ms or self._is_due(now_ms):
+            if self._is_terminating:
+                raise ApiError(ErrorCode.INVALID_REQUEST, "the client has already sent its terminating push")
+            if self._subscribed_ms > self._pushed_ms or self._is_due(now_ms):
                 self._pushed_ms = now_ms
             elif not is_last:
                 raise too_early()
             if subscription_id != self.subscription_id:
-                raise ApiError(ErrorCode.UNKNOWN_SUBSCRIPTION_ID, "ask for the subscription again")
+                raise ApiError(
+                    ErrorCode.UNKNOWN_SUBSCRIPTION_ID,
+                    f"unknown subscription ID {subscription_id}; request the subscription again",
+                )
             if codec not in (Codec.NONE, *CODECS):
-                raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"there is no compression {codec}")
+                raise ApiError(
+                    ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"unsupported compression type {codec}"
+                )
             self._last_error = ErrorCode.NONE
         except ApiError as error:
             self._last_error = error.code
             raise
         finally:
-            self._is_over = is_last
+            self._is_terminating = is_last
 
 
 def too_early() -> ApiError:
-    return ApiError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "the client comes before its interval is over")
+    return ApiError(
+        ErrorCode.THROTTLING_QUOTA_EXCEEDED, "the request arrived before the push interval had elapsed"
+    )
 
 
 class ClientTelemetry:
-    """Of one broker. most_bytes: of one push, packed and unpacked (telemetry.max.bytes)."""
+    """The telemetry state of one broker. `max_bytes` is telemetry.max.bytes, before and after decompression."""
 
-    def __init__(self, most_bytes: int) -> None:
-        self.most_bytes = most_bytes
+    def __init__(self, max_bytes: int) -> None:
+        self.most_bytes = max_bytes
         self.pushed = Pushed()
         self.subscriptions: list[Subscription] = []
         self.round = 0
         self._clients: OrderedDict[bytes, TelemetryClient] = OrderedDict()
 
     def take_settings(self, configs: Mapping[str, Mapping[str, str]]) -> None:
-        """Subscriptions may have changed. Every client is told with its next request."""
+        """Reload the subscriptions. Each client is matched again on its next request."""
         self.subscriptions = subscriptions_of(configs)
         self.round += 1
 
     def client(self, instance_id: bytes, now_ms: int) -> TelemetryClient | None:
-        """None if nothing is known of it, or it has to be asked something else now."""
+        """Return the client instance, or None if it is unknown, has expired, or predates the current subscriptions."""
         client = self._clients.get(instance_id)
         if client is None or now_ms - client.heard_ms > client.silence_ms:
             return None

@@ -1,4 +1,4 @@
-"""The latest of what clients have pushed: a value for each metric, until its client has been silent for a while."""
+"""Stores the latest value of each pushed metric until its client expires."""
 
 from __future__ import annotations
 
@@ -6,30 +6,30 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from pykbroker.core.telemetry.otlp import Attributes, Point
 
-MOST_BYTES = 32 * 1024 * 1024  # of all clients, about; a value of Kafka's clients takes 300
-OF_CLIENT, OF_VALUE = 1000, 100  # beside their texts
-LOOK_MS = 1000  # between two looks for clients that are silent
+MAX_BYTES = 32 * 1024 * 1024  # The approximate limit for all clients. A typical value takes 300 bytes.
+OF_CLIENT, OF_VALUE = 1000, 100  # In addition to their strings.
+LOOK_MS = 1000
 
 
 class ClientValues:
-    """about: what is known of the client. values: by name and attributes. They are told until `until_ms`."""
+    """One client's metric values, by name and attributes. They are exported until `expires_ms`."""
 
     __slots__ = ("about", "size", "until_ms", "values")
 
-    def __init__(self, about: Mapping[str, str]) -> None:
-        self.about = about
+    def __init__(self, attributes: Mapping[str, str]) -> None:
+        self.about = attributes
         self.values: dict[tuple[str, Attributes], float] = {}
         self.until_ms = 0
-        self.size = OF_CLIENT + sum(map(len, about.values()))
+        self.size = OF_CLIENT + sum(map(len, attributes.values()))
 
 
 class Pushed:
-    """left_out: values that there was no room for."""
+    """The pushed metrics of all clients. `dropped_count` counts the values that exceeded the memory limit."""
 
     def __init__(self) -> None:
         self._clients: dict[bytes, ClientValues] = {}
         self._size = 0
-        self._looks_at_ms = 0
+        self._next_expiry_ms = 0
         self.left_out = 0
 
     def take(
@@ -40,12 +40,12 @@ class Pushed:
         now_ms: int,
         until_ms: int,
     ) -> None:
-        if now_ms >= self._looks_at_ms:  # thousands may push each second
+        if now_ms >= self._next_expiry_ms:  # Not on every push, since there may be thousands per second.
             self.expire(now_ms)
         client = self._clients.get(instance_id)
         if client is None:
             client = ClientValues(about)
-            if self._size + client.size > MOST_BYTES:
+            if self._size + client.size > MAX_BYTES:
                 self.left_out += sum(1 for _ in points)
                 return
             self._clients[instance_id] = client
@@ -58,7 +58,7 @@ class Pushed:
                 values[key] = values[key] + value if is_delta else value
                 continue
             size = OF_VALUE + len(name) + sum(len(key) + len(text) for key, text in attributes)
-            if self._size + size > MOST_BYTES:
+            if self._size + size > MAX_BYTES:
                 self.left_out += 1
             else:
                 values[key] = value
@@ -66,7 +66,7 @@ class Pushed:
                 self._size += size
 
     def expire(self, now_ms: int) -> None:
-        self._looks_at_ms = now_ms + LOOK_MS
+        self._next_expiry_ms = now_ms + LOOK_MS
         for instance_id, client in list(self._clients.items()):
             if client.until_ms <= now_ms:
                 self._size -= client.size

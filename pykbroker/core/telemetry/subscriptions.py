@@ -1,6 +1,6 @@
-"""Which metrics a client is asked for, and how often: what the subscriptions that it matches say together (KIP-714).
+"""Merges the subscriptions that match a client into its requested metrics and push interval (KIP-714).
 
-Each is a resource "client-metrics" with settings (config/client_metrics.py).
+Each subscription is a "client-metrics" config resource (config/client_metrics.py).
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ logger = get_logger(__name__)
 ENTITIES = "client-metrics/"
 ALL = "*"
 DEFAULT_INTERVAL_MS = 300_000
-LONGEST_TEXT = 1000  # characters of what a client says of itself; a longer text matches nothing
+LONGEST_TEXT = 1000  # A longer client attribute matches no pattern.
 
 
 class Subscription(NamedTuple):
-    """patterns: what a client has to match in each, by what they are about."""
+    """One subscription. A client must match all of `patterns`, which are keyed by attribute name."""
 
     metrics: tuple[str, ...]
     interval_ms: int
@@ -30,45 +30,48 @@ class Subscription(NamedTuple):
 
 
 class AskedMetrics(NamedTuple):
-    """metrics: beginnings of names, all for "*"; none: the client only asks again after the interval."""
+    """The merged subscription of one client.
+
+    `metrics` has name prefixes, or "*" for all. If it is empty, the client only asks again after the interval.
+    """
 
     metrics: tuple[str, ...] = ()
     interval_ms: int = DEFAULT_INTERVAL_MS
 
     def id_for(self, instance_id: bytes) -> int:
-        """The same at each broker, so that a client may push to another one than it has asked."""
+        """Return the subscription ID. Every broker computes the same one, so a client may push to any of them."""
         number = crc32(f"{self.interval_ms} {' '.join(self.metrics)}".encode()) ^ crc32(instance_id)
         return number - (1 << 32) if number >> 31 else number
 
 
 def subscriptions_of(configs: Mapping[str, Mapping[str, str]]) -> list[Subscription]:
-    """configs: settings by entity. One whose patterns cannot be served, which an earlier version took, is left out."""
-    found = []
+    """Parse the subscriptions in the entity configs. Skip any with an unsupported pattern that an older version stored."""
+    subscriptions = []
     for entity, settings in configs.items():
         if entity.startswith(ENTITIES):
             try:
-                found.append(subscription(settings))
+                subscriptions.append(subscription(settings))
             except ValueError as error:
-                logger.warning("the subscription %s is not served: %s", entity, error)
-    return found
+                logger.warning("Ignoring the unsupported client metrics subscription %s: %s", entity, error)
+    return subscriptions
 
 
 def subscription(settings: Mapping[str, str]) -> Subscription:
-    """Raises: ValueError."""
+    """Parse one subscription. Raise ValueError if a setting is invalid."""
 
     def value(name: str) -> object:
         setting = CLIENT_METRICS[name]
         return setting.parse(settings.get(name, setting.default or ""))
 
     metrics = tuple(cast("Iterable[str]", value("metrics")))
-    patterns = {about: Pattern(each) for about, each in patterns_of(settings.get("match", ""))}
+    patterns = {attribute: Pattern(each) for attribute, each in patterns_of(settings.get("match", ""))}
     return Subscription(metrics, cast("int", value("interval.ms")), patterns)
 
 
 def asked_of(
     client: Mapping[str, str], subscriptions: Iterable[Subscription]
 ) -> Generator[None, None, AskedMetrics]:
-    """client: what is known of it, by the names that patterns are about. Others may have their turn wherever it yields."""
+    """Merge the subscriptions that match the client's attributes. It yields so that other tasks can run."""
     metrics: set[str] = set()
     interval_ms = DEFAULT_INTERVAL_MS
     for each in subscriptions:
@@ -79,8 +82,8 @@ def asked_of(
 
 
 def matches(client: Mapping[str, str], patterns: Mapping[str, Pattern]) -> Generator[None, None, bool]:
-    for about, pattern in patterns.items():
-        text = client.get(about)
+    for attribute, pattern in patterns.items():
+        text = client.get(attribute)
         if text is None or len(text) > LONGEST_TEXT or not (yield from pattern.matches(text)):
             return False
     return True

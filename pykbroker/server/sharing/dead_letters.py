@@ -1,9 +1,11 @@
-"""What share groups give up goes to a topic of the group's choice (KIP-1191; Kafka: ShareGroupDLQStateManager).
+"""Writes the records that a share group could not process to its dead-letter topic (KIP-1191).
 
-Records that were rejected, or delivered too often, become new records there, whose headers say where they stand; key and
-value come with them if the group wants it so. Until that is written they are given up, and not done: whoever leads the
-partition next goes on with them, so that a record may come there twice. What cannot be written there, after some attempts,
-is not written at all, and the group is done with it.
+Each record that was rejected or reached the delivery count limit becomes a new record, whose headers identify the
+original. The key and value are copied if the group enables that. The original stays in the ARCHIVING state until the
+write completes, and the next leader resumes the work, so a dead letter may be duplicated. If the write still fails
+after several attempts, the original is archived without a dead letter.
+
+Kafka counterpart: ShareGroupDLQStateManager.
 """
 
 from __future__ import annotations
@@ -35,15 +37,15 @@ from wire.records.record import Record, build_batch, unpack_records
 
 ENABLED = "errors.deadletterqueue.group.enable"
 PRODUCE = PeerRequest(ProduceRequest, ProduceResponse, 9)
-PAUSES_S = (1, 2, 4, 8)  # between attempts
-LONGEST_S = 30.0  # of one
-AT_ONCE = 500  # records of a batch
-MOST_BYTES = 512 * 1024  # of a batch, unless its only record is longer
-OVERHEAD = 250  # bytes of a record, and of its batch, beside key, value and what its headers say
+PAUSES_S = (1, 2, 4, 8)
+LONGEST_S = 30.0  # For each attempt.
+AT_ONCE = 500
+MOST_BYTES = 512 * 1024  # A single record may exceed it.
+OVERHEAD = 250  # Bytes of a record and its batch, apart from the key, value and header values.
 REJECTED = b"Offset rejected by client."
 TOO_OFTEN = b"Offset delivery count exceeded the threshold."
 
-Content = tuple[bytes | None, bytes | None]  # key and value
+Content = tuple[bytes | None, bytes | None]  # The key and value.
 
 
 class DeadLetters(NamedTuple):
@@ -57,14 +59,17 @@ class DeadLetters(NamedTuple):
     create_topics: Callable[[Sequence[NewTopic]], Awaitable[Sequence[TopicImage | ApiError]]]
 
     async def write(
-        self, group_id: str, settings: ShareSettings, source: Partition, given_up: Sequence[GivenUp]
+        self, group_id: str, settings: ShareSettings, source: Partition, dead_letters: Sequence[GivenUp]
     ) -> None:
-        """As far as the topic takes them. Raises: ApiError, OSError."""
+        """Write a dead letter for each record. Raise ApiError or OSError on failure.
+
+        A batch that is too large is skipped, and its error is raised after the others are written.
+        """
         too_large = None
-        async with aclosing(self._batches(group_id, settings, source, given_up)) as batches:
+        async with aclosing(self._batches(group_id, settings, source, dead_letters)) as batches:
             async for batch in batches:
                 try:
-                    await self._persist(settings.dead_letters, source.index, batch)
+                    await self._append_with_retries(settings.dead_letters, source.index, batch)
                 except ApiError as error:
                     if error.code is not ErrorCode.MESSAGE_TOO_LARGE:
                         raise
@@ -72,41 +77,43 @@ class DeadLetters(NamedTuple):
         if too_large is not None:
             raise too_large
 
-    async def _persist(self, name: str, source_index: int, batch: bytes) -> None:
-        """Raises: ApiError, OSError after the last attempt."""
-        for pause_s in (*PAUSES_S, None):
+    async def _append_with_retries(self, name: str, source_index: int, batch: bytes) -> None:
+        """Append a batch, retrying after retriable errors."""
+        for backoff_s in (*PAUSES_S, None):
             try:
                 await self._append(name, source_index, batch)
                 return
             except (ApiError, OSError) as error:
-                if pause_s is None or (isinstance(error, ApiError) and not error.code.retriable):
+                if backoff_s is None or (isinstance(error, ApiError) and not error.code.retriable):
                     raise
-            await trio.sleep(pause_s)
+            await trio.sleep(backoff_s)
 
-    async def _topic(self, name: str) -> TopicImage:
-        """Raises: ApiError with the reason why nothing may be written there."""
+    async def _get_or_create_topic(self, name: str) -> TopicImage:
+        """Return the dead-letter topic, creating it if that is enabled. Raise ApiError if it may not be used."""
         config, topic = self.config(), self.image().topics.get(name)
-        start = config.text("errors.deadletterqueue.topic.name.prefix") or ""
+        name_prefix = config.text("errors.deadletterqueue.topic.name.prefix") or ""
         problem = None
-        if name.startswith("__") or not name.startswith(start):
-            problem = f"its name has to begin with {start!r}, and not with two underscores"
+        if name.startswith("__") or not name.startswith(name_prefix):
+            problem = f"the name of a dead-letter topic must start with {name_prefix!r}, and not with '__'"
         elif topic is not None and topic.config.get(ENABLED, "false").lower() != "true":
-            problem = f"{ENABLED} is not true for it"
+            problem = f"the topic does not have {ENABLED}=true"
         elif topic is None and not config.boolean("errors.deadletterqueue.auto.create.topics.enable"):
-            problem = "it does not exist, and errors.deadletterqueue.auto.create.topics.enable is false"
+            problem = (
+                "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false"
+            )
         if problem is not None:
             raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
         if topic is None:
-            wanted = NewTopic(name, config={ENABLED: "true", "message.timestamp.type": "CreateTime"})
-            (made,) = await self.create_topics([wanted])
-            if isinstance(made, ApiError):
-                raise made
-            topic = made
+            new_topic = NewTopic(name, config={ENABLED: "true", "message.timestamp.type": "CreateTime"})
+            (created,) = await self.create_topics([new_topic])
+            if isinstance(created, ApiError):
+                raise created
+            topic = created
         return topic
 
     async def _append(self, name: str, source_index: int, batch: bytes) -> None:
-        """Raises: ApiError, OSError."""
-        topic = await self._topic(name)
+        """Append a batch through the local or remote leader, and wait until it is replicated."""
+        topic = await self._get_or_create_topic(name)
         index = source_index % len(topic.partitions)
         leader = topic.partitions[index].leader
         if leader < 0:
@@ -121,27 +128,27 @@ class DeadLetters(NamedTuple):
             return
         row = TopicProduceData(name=name, partition_data=[PartitionProduceData(index=index, records=batch)])
         request = ProduceRequest(acks=-1, timeout_ms=int(LONGEST_S * 1000), topic_data=[row])
-        answer = await self.peer(leader, "share state").ask(PRODUCE, request, LONGEST_S)
-        code = answer.responses[0].partition_responses[0].error_code
+        response = await self.peer(leader, "share state").ask(PRODUCE, request, LONGEST_S)
+        code = response.responses[0].partition_responses[0].error_code
         if code:
             raise ApiError(ErrorCode(code))
 
     async def _batches(
-        self, group_id: str, settings: ShareSettings, source: Partition, given_up: Sequence[GivenUp]
+        self, group_id: str, settings: ShareSettings, source: Partition, dead_letters: Sequence[GivenUp]
     ) -> AsyncGenerator[bytes, None]:
-        """Raises: ApiError, OSError."""
+        """Yield the dead letters in batches that fit the topic's size limit."""
         now_ms, size = self.clock.now_ms(), 0
         topic = self.image().topics.get(settings.dead_letters)
-        taken = None if topic is None else topic.config.get("max.message.bytes")
-        most = min(MOST_BYTES, int(taken or self.config().integer("message.max.bytes")))
+        topic_limit = None if topic is None else topic.config.get("max.message.bytes")
+        max_bytes = min(MOST_BYTES, int(topic_limit or self.config().integer("message.max.bytes")))
         records: list[Record] = []
         contents: Mapping[int, Content] = {}
-        known_upto = 0
-        for first, last, deliveries, is_rejected in given_up:
+        read_end_offset = 0
+        for first, last, deliveries, is_rejected in dead_letters:
             reason = REJECTED if is_rejected or deliveries < settings.most_deliveries else TOO_OFTEN
             for offset in range(first, last + 1):
-                if settings.copies and offset >= known_upto:
-                    contents, known_upto = await self._contents(source, offset, last)
+                if settings.copies and offset >= read_end_offset:
+                    contents, read_end_offset = await self._read_contents(source, offset, last)
                 key, value = contents.get(offset, (None, None))
                 headers = (
                     ("__dlq.errors.topic", source.topic.encode()),
@@ -151,19 +158,24 @@ class DeadLetters(NamedTuple):
                     ("__dlq.errors.delivery.count", b"%d" % deliveries),
                     ("__dlq.errors.message", reason),
                 )
-                more = OVERHEAD + len(key or b"") + len(value or b"") + sum(len(text) for _, text in headers)
-                if records and (size + more > most or len(records) >= AT_ONCE):
+                record_bytes = (
+                    OVERHEAD + len(key or b"") + len(value or b"") + sum(len(text) for _, text in headers)
+                )
+                if records and (size + record_bytes > max_bytes or len(records) >= AT_ONCE):
                     yield build_batch(records)
                     records, size = [], 0
                 records.append(Record(0, now_ms, key, value, headers))
-                size += more
+                size += record_bytes
         if records:
             yield build_batch(records)
 
-    async def _contents(self, source: Partition, first: int, last: int) -> tuple[Mapping[int, Content], int]:
-        """Of records that are still there; and up to where that is all. Raises: ApiError, OSError.
+    async def _read_contents(
+        self, source: Partition, first: int, last: int
+    ) -> tuple[Mapping[int, Content], int]:
+        """Read keys and values by offset, omitting deleted records. Also return the offset after the range that was
+        read.
 
-        A short batch may unpack to very much, which is done beside the loop.
+        A small batch may decompress to a large size, so decoding runs in a worker thread.
         """
         first = max(first, source.log_start_offset)
         if first > last or first >= source.high_watermark:
@@ -174,22 +186,22 @@ class DeadLetters(NamedTuple):
 
 
 class Contents(dict[int, Content]):
-    """Takes the records of a batch, and keeps those from `first` to `last`."""
+    """Collects the keys and values of the records from offset `first` to `last`."""
 
     def __init__(self, first: int, last: int) -> None:
         super().__init__()
-        self._wanted = range(first, last + 1)
+        self._offsets = range(first, last + 1)
 
     def append(self, record: Record) -> None:
-        if record.offset in self._wanted:
+        if record.offset in self._offsets:
             self[record.offset] = record.key, record.value
 
 
 def unpacked(data: bytes, first: int, last: int) -> Contents:
-    """Without records that cannot be read."""
-    found = Contents(first, last)
+    """Decode the keys and values in an offset range, skipping corrupt records."""
+    contents = Contents(first, last)
     for position, header in iterate_batches(data):
         if header.base_offset <= last:
             with suppress(WireError):
-                decode_records(unpack_records(data, header, position), header, found.append)
-    return found
+                decode_records(unpack_records(data, header, position), header, contents.append)
+    return contents

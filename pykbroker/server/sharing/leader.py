@@ -1,10 +1,12 @@
-"""What this broker leads, as share groups read it (KIP-932; Kafka: SharePartitionManager).
+"""Delivers the records of partitions that this broker leads to share groups (KIP-932).
 
-A partition is *opened* for a group when a member first reads it here: what the group has done with it is asked of its share
-coordinator, and from then on no leader before this one can write that. It is closed when this broker leads it no longer,
-when somebody has begun anew with it elsewhere, and when the group's last member here has gone.
+A share-partition is *opened* when a member of the group first fetches it here. That reads its state from the share
+coordinator, which fences the writes of earlier leaders. It is closed when this broker loses leadership, when a newer
+leader epoch or state epoch fences it, and when the group's last local session ends.
 
-Who waits for records is woken by what is written to the log, and by records that come back.
+A waiting fetch is woken by appends to the log, and by records that become available again.
+
+Kafka counterpart: SharePartitionManager.
 """
 
 from __future__ import annotations
@@ -53,31 +55,39 @@ TOLD = {
     ErrorCode.FENCED_STATE_EPOCH: ErrorCode.NOT_LEADER_OR_FOLLOWER,
     ErrorCode.INVALID_REQUEST: ErrorCode.UNKNOWN_SERVER_ERROR,
 }
-"""What members hear of errors of the share coordinator; others as they are."""
+"""Maps errors of the share coordinator to the errors that members get. Others pass through unchanged."""
 SPENT = (
     ErrorCode.NOT_LEADER_OR_FOLLOWER,
     ErrorCode.GROUP_ID_NOT_FOUND,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.UNKNOWN_SERVER_ERROR,
 )
-"""With these the partition has to be opened anew."""
+"""After these errors the share-partition must be reopened."""
 
 
-WITH_DEAD_LETTERS = 2  # level of the feature share.version
-PAUSE_S = 5  # before a state that could not be written is tried again
-UNUSED_S, MOST_UNUSED = 30, 1_000  # partitions that were opened too late for their members stay open
-READS_AT_ONCE = 10  # that find nothing for anybody
+WITH_DEAD_LETTERS = 2  # The level of the feature share.version that enables dead-letter queues.
+PAUSE_S = 5  # The delay before retrying a failed state write.
+# For share-partitions that finish loading after their last session has ended.
+UNUSED_S, MOST_UNUSED = 30, 1_000
+READS_AT_ONCE = 10  # The limit of consecutive reads that find nothing to deliver.
 
 
 class OpenPartition:
-    """A partition for one group. shared: None until the group's state is there. error: why it cannot be opened. epoch: of
-    that state. wakers: those who wait for it. gives_up: somebody is busy with records that are given up. unwritten: see
-    lost_records.py."""
+    """A share-partition that is loading or loaded on this leader.
+
+    Attributes:
+        shared: The in-flight records, or None until the state is loaded.
+        error: The reason why loading failed.
+        epoch: The state epoch.
+        wakers: The callbacks of waiting fetches.
+        is_archiving: Whether a task is writing its dead letters.
+        unwritten: State that must accompany the next write (see lost_records.py).
+    """
 
     __slots__ = (
         "epoch",
         "error",
-        "gives_up",
+        "is_archiving",
         "key",
         "leader_epoch",
         "partition",
@@ -93,13 +103,13 @@ class OpenPartition:
         self.shared: SharedPartition | None = None
         self.error: ErrorCode | None = None
         self.epoch = 0
-        self.wakers: dict[Callable[[], None], None] = {}  # in their order, so that a simulation repeats
-        self.gives_up = False
+        self.wakers: dict[Callable[[], None], None] = {}  # Ordered, so that simulations are deterministic.
+        self.is_archiving = False
         self.unwritten: Unwritten = ()
 
     @property
     def is_led(self) -> bool:
-        """Whether this broker leads it still, in the same epoch."""
+        """Whether this broker still leads the partition in the same leader epoch."""
         partition = self.partition
         return partition.is_leader and partition.leader_epoch == self.leader_epoch and not partition.closed
 
@@ -109,7 +119,12 @@ class OpenPartition:
 
 
 class SharingLeader:
-    """level: of the feature share.version. nursery: for what is written while nobody waits for it."""
+    """The share sessions and open share-partitions of this broker.
+
+    Args:
+        level: Returns the current level of the feature share.version.
+        nursery: Runs loads, timers and background writes.
+    """
 
     def __init__(
         self,
@@ -132,11 +147,11 @@ class SharingLeader:
         self._level = level
         self._nursery = nursery
         self._open: dict[ShareKey, OpenPartition] = {}
-        self._unused = 0  # of these, that stay open for who may come again
-        self._connections: dict[Sharer, Connection] = {}  # with which sessions end
+        self._idle_count = 0  # Share-partitions that stay open without a session.
+        self._connections: dict[Sharer, Connection] = {}  # A session ends with its connection.
         self._watched: set[Connection] = set()
         self._timers = Timers()
-        self._timers_run = False
+        self._is_timer_task_running = False
         self._sleep: trio.CancelScope | None = None
 
     def settings(self, group_id: str) -> ShareSettings:
@@ -147,27 +162,30 @@ class SharingLeader:
 
     # --- partitions --------------------------------------------------------------------------------------------------
 
-    def find(self, group_id: str, place: TopicIdPartition) -> OpenPartition:
-        """Maybe it is being opened still. Raises: ApiError, also with what has kept it from being opened."""
-        key = ShareKey(group_id, *place)
-        found = self._open.get(key)
-        if found is not None and found.error is not None:
-            self._close(found)
-            raise ApiError(found.error)
-        if found is not None and found.is_led:
-            return found
-        partition = self._replicas.partition_by_id(*place)
+    def find(self, group_id: str, topic_partition: TopicIdPartition) -> OpenPartition:
+        """Return the share-partition, which may still be loading, and open it if necessary.
+
+        Raise ApiError if this broker is not the leader, or if the previous attempt to load it failed.
+        """
+        key = ShareKey(group_id, *topic_partition)
+        existing = self._open.get(key)
+        if existing is not None and existing.error is not None:
+            self._close(existing)
+            raise ApiError(existing.error)
+        if existing is not None and existing.is_led:
+            return existing
+        partition = self._replicas.partition_by_id(*topic_partition)
         partition.check_leader()
-        if found is not None:
-            self._close(found)
-        found = self._open[key] = OpenPartition(key, partition)
-        self._nursery.start_soon(self._load, found)
-        return found
+        if existing is not None:
+            self._close(existing)
+        existing = self._open[key] = OpenPartition(key, partition)
+        self._nursery.start_soon(self._load, existing)
+        return existing
 
     def opened(self, key: ShareKey) -> SharedPartition | None:
-        """None if nobody has fetched from it here."""
-        found = self._open.get(key)
-        return None if found is None or not found.is_led else found.shared
+        """Return the in-flight records of a share-partition, or None if it is not loaded here."""
+        existing = self._open.get(key)
+        return None if existing is None or not existing.is_led else existing.shared
 
     async def _load(self, opened: OpenPartition) -> None:
         code = ErrorCode.UNKNOWN_SERVER_ERROR
@@ -179,40 +197,47 @@ class SharingLeader:
             if code is ErrorCode.NONE:
                 start = state.start_offset
                 if start == UNKNOWN:
-                    start = await self._first_offset(opened, state.epoch)
+                    start = await self._initialize_start_offset(opened, state.epoch)
                 opened.epoch = state.epoch
                 opened.shared = SharedPartition(start, state.batches)
-                self._begin_to_give_up(opened)
+                self._maybe_start_archiving(opened)
         except ApiError as error:
             code = error.code
         except OSError as error:
-            logger.error("%s cannot be read for share groups: %s", opened.partition, error)
+            logger.error(
+                "Cannot read %s for share group %s (KAFKA_STORAGE_ERROR): %s",
+                opened.partition,
+                opened.key.group_id,
+                error,
+            )
             code = ErrorCode.KAFKA_STORAGE_ERROR
         finally:
             if opened.shared is None:
                 opened.error = code
             opened.wake()
         if opened.key.group_id not in self.sessions.of_group:
-            # Members that wait for less time than the coordinator takes come again, and would never get anything.
-            if self._unused < MOST_UNUSED:
-                self._unused += 1
+            # Stay open for a while. Otherwise a member that gives up before loading completes would never get records.
+            if self._idle_count < MOST_UNUSED:
+                self._idle_count += 1
                 await trio.sleep(UNUSED_S)
-                self._unused -= 1
-            self._close_unused(opened)
+                self._idle_count -= 1
+            self._close_if_unused(opened)
 
-    async def _first_offset(self, opened: OpenPartition, epoch: int) -> int:
-        """Where the group begins that has not been here. Raises: ApiError, OSError."""
+    async def _initialize_start_offset(self, opened: OpenPartition, epoch: int) -> int:
+        """Choose the start offset for a group that has none yet, and store it unless the reset strategy is earliest."""
         partition, start = opened.partition, await self._reset_offset(opened)
         if timestamp_for(self.settings(opened.key.group_id).offset_reset, 0) != EARLIEST:
-            # Who leads next, or opens it again, would begin later, and the group would miss what is written until then.
+            # Unless it is stored, the next load would choose a later offset, and the group would miss records.
             first = WriteState(opened.key, epoch, opened.leader_epoch, start, 0, ())
             code = await self._states.ask_one(first)
             if code is not ErrorCode.NONE:
-                raise ApiError(TOLD.get(code, code), f"where a group begins with {partition} is not written")
+                raise ApiError(
+                    TOLD.get(code, code), f"cannot store the share group's start offset for {partition}"
+                )
         return start
 
     async def _reset_offset(self, opened: OpenPartition) -> int:
-        """As the group's settings say. Raises: ApiError, OSError."""
+        """Return the offset that the group's share.auto.offset.reset selects."""
         partition = opened.partition
         timestamp = timestamp_for(self.settings(opened.key.group_id).offset_reset, self._clock.now_ms())
         if timestamp == EARLIEST:
@@ -229,16 +254,19 @@ class SharingLeader:
             self._timers.cancel(opened.key)
         opened.wake()
 
-    def _close_unused(self, opened: OpenPartition) -> None:
-        """When the group has nobody here, and nothing is on its way that could undo what those say who come next."""
-        if opened.key.group_id in self.sessions.of_group or opened.gives_up:
+    def _close_if_unused(self, opened: OpenPartition) -> None:
+        """Close a share-partition if its group has no local session and no operation on it is in flight.
+
+        An operation that completed after the close could overwrite the state of the next session.
+        """
+        if opened.key.group_id in self.sessions.of_group or opened.is_archiving:
             return
         is_loading = opened.shared is None and opened.error is None
         if not is_loading and not (opened.shared is not None and opened.shared.is_being_written):
             self._close(opened)
 
     def image_changed(self) -> None:
-        """Partitions may be led elsewhere now, or gone."""
+        """Close the share-partitions that this broker no longer leads."""
         for opened in [each for each in self._open.values() if not each.is_led]:
             self._close(opened)
 
@@ -249,11 +277,12 @@ class SharingLeader:
         return partition_reads.READ_COMMITTED if is_committed else partition_reads.READ_UNCOMMITTED
 
     def take(
-        self, opened: OpenPartition, wish: Wish, max_bytes: int, isolation: int
+        self, opened: OpenPartition, request: Wish, max_bytes: int, isolation: int
     ) -> tuple[bytes | FileSlice, list[Handed]]:
-        """Records for a member, which holds them from now on. Nothing, if there are none, or the state is not there yet.
+        """Acquire records for a member, and return the batches with the acquired ranges.
 
-        Raises: ApiError, OSError.
+        The result is empty if no records are available or the state is still loading. Raise ApiError or OSError if the
+        log cannot be read.
         """
         partition, shared = opened.partition, opened.shared
         settings = self.settings(opened.key.group_id)
@@ -267,17 +296,19 @@ class SharingLeader:
             if offset >= partition.readable_upto(isolation):
                 return b"", []
             data, spans = read_shared(partition, offset, max_bytes, isolation)
-            handed = shared.acquire(wish, settings, offset, spans, self._clock.monotonic_ms())
-            if handed:
+            acquired = shared.acquire(request, settings, offset, spans, self._clock.monotonic_ms())
+            if acquired:
                 self._set_timer(opened)
-                return part_with(data, handed), handed
+                return part_with(data, acquired), acquired
             if shared.next_offset == offset:
                 return b"", []
-        opened.wake()  # there was nothing for anybody in what was read, and there is more
+        opened.wake()  # These reads found nothing to deliver, but the log has more.
         return b"", []
 
     def bytes_for(self, opened: OpenPartition, max_bytes: int, isolation: int) -> int:
-        """That a member could be given, as far as one read goes. Raises: ApiError, OSError."""
+        """Return how many bytes one read could deliver now, without acquiring them. Raise ApiError or OSError as
+        `acquire` does.
+        """
         shared, partition = opened.shared, opened.partition
         if shared is None or not shared.has_room(self.settings(opened.key.group_id)):
             return 0
@@ -287,47 +318,50 @@ class SharingLeader:
         return len(partition.read(offset, max_bytes, isolation, at_once=0).records)
 
     async def acknowledge(
-        self, who: Sharer, acknowledged: Mapping[TopicIdPartition, Sequence[Acknowledged]]
+        self, session_key: Sharer, acknowledgements: Mapping[TopicIdPartition, Sequence[Acknowledged]]
     ) -> dict[TopicIdPartition, ErrorCode]:
-        """What a member says of records that it holds; the answer for each partition comes when that is durable."""
-        settings, now_ms = self.settings(who.group_id), self._clock.monotonic_ms()
+        """Apply a member's acknowledgements, and return each partition's error code once they are stored."""
+        settings, now_ms = self.settings(session_key.group_id), self._clock.monotonic_ms()
         codes: dict[TopicIdPartition, ErrorCode] = {}
-        writing: list[tuple[OpenPartition, list[StateBatch]]] = []
-        for place, said in acknowledged.items():
-            opened = self._open.get(ShareKey(who.group_id, *place))
-            codes[place] = ErrorCode.NONE
+        writes: list[tuple[OpenPartition, list[StateBatch]]] = []
+        for topic_partition, batches in acknowledgements.items():
+            opened = self._open.get(ShareKey(session_key.group_id, *topic_partition))
+            codes[topic_partition] = ErrorCode.NONE
             if opened is None or opened.shared is None or not opened.is_led:
-                codes[place] = self._absent(place)
+                codes[topic_partition] = self._not_open_error(topic_partition)
                 continue
             try:
-                changes = opened.shared.acknowledge(who.member_id, said, settings, now_ms)
+                changes = opened.shared.acknowledge(session_key.member_id, batches, settings, now_ms)
             except ApiError as error:
-                codes[place] = error.code
+                codes[topic_partition] = error.code
                 continue
             if changes:
-                writing.append((opened, changes))
+                writes.append((opened, changes))
             else:
                 self._set_timer(opened)
-        for (written, _), code in zip(writing, await self._write(writing), strict=True):
+        for (written, _), code in zip(writes, await self._write(writes), strict=True):
             codes[written.key.topic_id, written.key.partition] = code
         return codes
 
-    def _absent(self, place: TopicIdPartition) -> ErrorCode:
-        """Why nobody holds anything of it here."""
+    def _not_open_error(self, topic_partition: TopicIdPartition) -> ErrorCode:
+        """Return the error for an acknowledgement in a share-partition that is not open."""
         try:
-            self._replicas.partition_by_id(*place).check_leader()
+            self._replicas.partition_by_id(*topic_partition).check_leader()
         except ApiError as error:
             return error.code
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
     async def _write(
-        self, writing: Sequence[tuple[OpenPartition, list[StateBatch]]], in_any_case: bool = False
+        self, writes: Sequence[tuple[OpenPartition, list[StateBatch]]], keep_on_failure: bool = False
     ) -> list[ErrorCode]:
-        """All of one group. What could not be written is as it was before, unless it is to be so in any case."""
-        if not writing:
+        """Write state changes of one group to the share coordinator, and return an error code for each partition.
+
+        A change that cannot be written is rolled back, unless `keep_on_failure` is set.
+        """
+        if not writes:
             return []
         commands = []
-        for opened, changes in writing:
+        for opened, changes in writes:
             assert opened.shared is not None
             shared, all_changes = opened.shared, (*opened.unwritten, *changes)
             commands.append(
@@ -335,13 +369,13 @@ class SharingLeader:
                     opened.key, opened.epoch, opened.leader_epoch, shared.start, shared.done, all_changes
                 )
             )
-        codes = [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(writing)
+        codes = [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(writes)
         try:
             codes = [TOLD.get(code, code) for code in await self._states.ask(commands)]
         finally:
-            for (opened, changes), code in zip(writing, codes, strict=True):
+            for (opened, changes), code in zip(writes, codes, strict=True):
                 assert opened.shared is not None
-                opened.shared.settle(changes, in_any_case or code is ErrorCode.NONE)
+                opened.shared.settle(changes, keep_on_failure or code is ErrorCode.NONE)
                 if opened.unwritten and code is ErrorCode.NONE:
                     opened.unwritten = ()
                     self._nursery.start_soon(self._states.ask_one, ReadState(opened.key, opened.leader_epoch))
@@ -350,48 +384,49 @@ class SharingLeader:
                 else:
                     self._set_timer(opened)
                     opened.wake()
-                    self._begin_to_give_up(opened)
-                    self._close_unused(opened)
+                    self._maybe_start_archiving(opened)
+                    self._close_if_unused(opened)
         return codes
 
-    async def _write_quietly(self, opened: OpenPartition, changes: list[StateBatch]) -> None:
-        """Holds have ended: if that is lost, the next leader takes them for ended in any case."""
-        await self._write([(opened, changes)], in_any_case=True)
+    async def _write_expired_locks(self, opened: OpenPartition, changes: list[StateBatch]) -> None:
+        """Write the release of expired locks. A failure is harmless, because the next leader knows no locks anyway."""
+        await self._write([(opened, changes)], keep_on_failure=True)
 
-    # --- records that are given up -----------------------------------------------------------------------------------
+    # --- dead letters ------------------------------------------------------------------------------------------------
 
-    def _begin_to_give_up(self, opened: OpenPartition) -> None:
-        if not opened.gives_up and opened.shared is not None and opened.shared.given_up:
-            opened.gives_up = True
-            self._nursery.start_soon(self._give_up, opened)
+    def _maybe_start_archiving(self, opened: OpenPartition) -> None:
+        if not opened.is_archiving and opened.shared is not None and opened.shared.given_up:
+            opened.is_archiving = True
+            self._nursery.start_soon(self._archive, opened)
 
-    async def _give_up(self, opened: OpenPartition) -> None:
-        """Write them to the group's topic for that, and only then be done with them."""
+    async def _archive(self, opened: OpenPartition) -> None:
+        """Write the pending dead letters to the group's dead-letter topic, and only then archive them."""
         group_id, shared = opened.key.group_id, opened.shared
         assert shared is not None
-        while self._open.get(opened.key) is opened and opened.is_led and (given_up := shared.given_up):
+        while self._open.get(opened.key) is opened and opened.is_led and (dead_letters := shared.given_up):
             settings = self.settings(group_id)
             try:
                 if settings.dead_letters:
-                    await self._dead_letters.write(group_id, settings, opened.partition, given_up)
+                    await self._dead_letters.write(group_id, settings, opened.partition, dead_letters)
             except (ApiError, OSError) as error:
                 logger.warning(
-                    "group %s gives up records of %s from %d on, and they cannot be written to %s: %s",
+                    "Share group %s is archiving records of %s from offset %d without writing them to the"
+                    " dead-letter topic %s: %s",
                     group_id,
                     opened.partition,
-                    given_up[0].first,
+                    dead_letters[0].first,
                     settings.dead_letters,
                     error,
                 )
             while opened.is_led:
-                (code,) = await self._write([(opened, shared.archive(given_up))])
+                (code,) = await self._write([(opened, shared.archive(dead_letters))])
                 if code is ErrorCode.NONE or code in SPENT:
                     break
                 await trio.sleep(PAUSE_S)
-        opened.gives_up = False
-        self._close_unused(opened)
+        opened.is_archiving = False
+        self._close_if_unused(opened)
 
-    # --- holds that end ----------------------------------------------------------------------------------------------
+    # --- acquisition lock timeouts -----------------------------------------------------------------------------------
 
     def _set_timer(self, opened: OpenPartition) -> None:
         end_ms = None if opened.shared is None else opened.shared.next_end_ms
@@ -402,16 +437,16 @@ class SharingLeader:
         self._timers.set(opened.key, at, opened)
         if self._sleep is not None and at < self._sleep.deadline:
             self._sleep.deadline = at
-        if not self._timers_run:
-            self._timers_run = True
+        if not self._is_timer_task_running:
+            self._is_timer_task_running = True
             self._nursery.start_soon(self._run_timers)
 
     async def _run_timers(self) -> None:
-        """As long as somebody holds something."""
+        """Expire acquisition locks, for as long as any exist."""
         while len(self._timers):
             opened = self._timers.pop_due(trio.current_time())
             if opened is not None:
-                self._expire(opened)
+                self._expire_locks(opened)
                 await trio.lowlevel.checkpoint()
                 continue
             next_at = self._timers.next_at
@@ -419,58 +454,66 @@ class SharingLeader:
                 with trio.CancelScope(deadline=next_at) as self._sleep:
                     await trio.sleep_forever()
                 self._sleep = None
-        self._timers_run = False
+        self._is_timer_task_running = False
 
     def postpone(self, seconds: float) -> None:
-        """Whoever holds records may hold them for so much longer: see `Coordinator.postpone`."""
+        """Extend all acquisition locks, so that they do not expire when a test advances the clock."""
         for opened in self._open.values():
             for run in () if opened.shared is None else opened.shared.runs:
                 run.until_ms += round(seconds * 1000)
         self._timers.postpone(seconds, lambda _: True)
 
-    def _expire(self, opened: OpenPartition) -> None:
+    def _expire_locks(self, opened: OpenPartition) -> None:
         if opened.shared is None or not opened.is_led:
             self._close(opened)
             return
         changes = opened.shared.expire(self.settings(opened.key.group_id), self._clock.monotonic_ms())
         self._set_timer(opened)
         if changes:
-            self._nursery.start_soon(self._write_quietly, opened, changes)
+            self._nursery.start_soon(self._write_expired_locks, opened, changes)
 
     # --- sessions ----------------------------------------------------------------------------------------------------
 
     def begin_session(
-        self, who: Sharer, partitions: Iterable[TopicIdPartition], connection: Connection
+        self, session_key: Sharer, partitions: Iterable[TopicIdPartition], connection: Connection
     ) -> ShareSession:
-        """It ends with its connection at the latest. Raises: ApiError SHARE_SESSION_LIMIT_REACHED."""
-        session = self.sessions.begin(who, partitions)
-        self._connections[who] = connection
+        """Open a share session, which ends with its connection at the latest.
+
+        Raises:
+            ApiError: SHARE_SESSION_LIMIT_REACHED.
+        """
+        session = self.sessions.begin(session_key, partitions)
+        self._connections[session_key] = connection
         if connection not in self._watched:
             self._watched.add(connection)
             connection.on_close = partial(self._connection_closed, connection.on_close)
         return session
 
-    def _connection_closed(self, others: Callable[[Connection], None] | None, connection: Connection) -> None:
-        if others is not None:
-            others(connection)
+    def _connection_closed(
+        self, previous_callback: Callable[[Connection], None] | None, connection: Connection
+    ) -> None:
+        if previous_callback is not None:
+            previous_callback(connection)
         self._watched.discard(connection)
-        for who in [who for who, each in self._connections.items() if each is connection]:
-            self._nursery.start_soon(self.end_session, who)
+        for session_key in [
+            session_key for session_key, each in self._connections.items() if each is connection
+        ]:
+            self._nursery.start_soon(self.end_session, session_key)
 
-    async def end_session(self, who: Sharer) -> None:
-        """What the member holds comes back at once."""
-        session = self.sessions.end(who)
-        self._connections.pop(who, None)
+    async def end_session(self, session_key: Sharer) -> None:
+        """Close a member's session, and release the records that it has acquired."""
+        session = self.sessions.end(session_key)
+        self._connections.pop(session_key, None)
         if session is None:
             return
-        writing, settings = [], self.settings(who.group_id)
-        for place in session.partitions:
-            opened = self._open.get(ShareKey(who.group_id, *place))
+        writes, settings = [], self.settings(session_key.group_id)
+        for topic_partition in session.partitions:
+            opened = self._open.get(ShareKey(session_key.group_id, *topic_partition))
             if opened is not None and opened.shared is not None and opened.is_led:
-                changes = opened.shared.release(who.member_id, settings)
+                changes = opened.shared.release(session_key.member_id, settings)
                 if changes:
-                    writing.append((opened, changes))
-        await self._write(writing)
-        if who.group_id not in self.sessions.of_group:
-            for opened in [each for each in self._open.values() if each.key.group_id == who.group_id]:
-                self._close_unused(opened)
+                    writes.append((opened, changes))
+        await self._write(writes)
+        if session_key.group_id not in self.sessions.of_group:
+            for opened in [each for each in self._open.values() if each.key.group_id == session_key.group_id]:
+                self._close_if_unused(opened)

@@ -1,9 +1,10 @@
-"""What a share group is done with, when records were lost.
+"""Truncates a share group's state after the log has lost records.
 
-The share coordinator keeps offsets. After an unclean election, or a power cut that took what was not synced, new records get
-the offsets of lost ones, and the group would pass them by. But the coordinator also knows in which leader epoch it heard of
-the partition last, and the log how far it goes in that epoch: what the group has behind that was lost. (Kafka has the epoch
-there, too, and does not compare it: its groups wait until the log is as long again)
+After an unclean leader election, or a power failure that loses unflushed data, new records reuse the offsets of lost
+ones. The share coordinator stores offsets, so the group would skip those records. But it also stores the last leader
+epoch that it saw, and the log knows the end offset of that epoch. Any state from that offset on refers to lost records.
+
+Kafka stores the epoch too but does not compare it, so its groups wait until the log has regained its length.
 """
 
 from __future__ import annotations
@@ -30,59 +31,61 @@ logger = get_logger(__name__)
 
 
 Unwritten = tuple[StateBatch, ...]
-"""What the coordinator could not be told yet: it has to come with the next write."""
+"""State changes that the coordinator has not stored yet. They must accompany the next write."""
 
 
 async def read_state(
     states: ShareStates, key: ShareKey, partition: Partition, leader_epoch: int
 ) -> tuple[ReadResult, Unwritten]:
-    """What the group has done with a partition that this broker leads in that epoch, as far as its log goes.
+    """Read a group's state for a partition that this broker leads, without the state of lost records.
 
-    The coordinator hears of the new epoch only when it has forgotten what was lost. So a leader that dies before that leaves
-    the old epoch to compare with.
+    The coordinator learns the new leader epoch only once it has dropped that state. So if this leader crashes earlier,
+    the next one still finds the old epoch to compare with.
     """
-    if leader_epoch > 0:  # else nobody has led it before
+    if leader_epoch > 0:  # Epoch 0 has no earlier leader.
         summary = await states.ask_one(Summarize(key))
         if summary.error is not ErrorCode.NONE:
             return ReadResult(summary.error), ()
         if summary.start_offset != UNKNOWN and 0 <= summary.leader_epoch < leader_epoch:
-            state, unwritten = await _without_lost(states, key, partition, leader_epoch, summary)
+            state, unwritten = await _truncate_state(states, key, partition, leader_epoch, summary)
             if unwritten or state.error is not ErrorCode.NONE:
                 return state, unwritten
     return await states.ask_one(ReadState(key, leader_epoch)), ()
 
 
-async def _without_lost(
+async def _truncate_state(
     states: ShareStates, key: ShareKey, partition: Partition, leader_epoch: int, summary: Summary
 ) -> tuple[ReadResult, Unwritten]:
-    """Have the coordinator forget what the log has lost since that summary."""
+    """Make the coordinator drop the state of records that the log has lost since the summary's leader epoch."""
     end = partition.log_end_offset
-    found = partition.log.epochs.end_offset(summary.leader_epoch, end)
-    common_end = end if found == UNDEFINED else found.end_offset  # nobody has written since
+    epoch_end = partition.log.epochs.end_offset(summary.leader_epoch, end)
+    # If the epoch is unknown to the log, no later leader has appended.
+    common_end = end if epoch_end == UNDEFINED else epoch_end.end_offset
     if summary.start_offset > common_end:
-        _tell(key, partition, common_end, summary.start_offset)
+        _log_loss(key, partition, common_end, summary.start_offset)
         return ReadResult(await states.ask_one(MakeState(key, summary.epoch, common_end))), ()
     state = await states.ask_one(ReadState(key, summary.leader_epoch))
     if not state.batches or state.batches[-1].last < common_end:
         return state, ()
     lost = StateBatch(common_end, state.batches[-1].last, AVAILABLE, 0)
-    _tell(key, partition, common_end, lost.last + 1)
+    _log_loss(key, partition, common_end, lost.last + 1)
     state = state._replace(batches=tuple(ending_at(state.batches, common_end)))
-    done = sum(each.last - each.first + 1 for each in state.batches if each.state in DONE)
-    code = await states.ask_one(WriteState(key, state.epoch, leader_epoch, UNKNOWN, done, (lost,)))
+    complete_count = sum(each.last - each.first + 1 for each in state.batches if each.state in DONE)
+    code = await states.ask_one(WriteState(key, state.epoch, leader_epoch, UNKNOWN, complete_count, (lost,)))
     return state, () if code is ErrorCode.NONE else (lost,)
 
 
 def ending_at(batches: Iterable[StateBatch], offset: int) -> Iterable[StateBatch]:
-    """Without what is there from `offset` on."""
+    """Yield the batches truncated before `offset`."""
     for each in batches:
         if each.first < offset:
             yield each._replace(last=min(each.last, offset - 1))
 
 
-def _tell(key: ShareKey, partition: Partition, first: int, end: int) -> None:
+def _log_loss(key: ShareKey, partition: Partition, first: int, end: int) -> None:
     logger.warning(
-        "%s has lost its records from %d to %d, of which share group %s knew: it gets what is written in their place",
+        "Partition %s lost offsets %d to %d, which share group %s had reached: the group will receive the new"
+        " records at those offsets",
         partition,
         first,
         end - 1,

@@ -1,6 +1,6 @@
-"""Share groups on this broker, beside the groups themselves: the state of their partitions, and the records handed out.
+"""Assembles this broker's share coordinator and share-partition manager. The group coordinator handles membership.
 
-All of it is made when it is first asked for, or when there is __share_group_state: without share groups it costs nothing.
+They are created on first use, or once __share_group_state exists, so a broker without share groups pays nothing.
 """
 
 from __future__ import annotations
@@ -28,12 +28,19 @@ if TYPE_CHECKING:
     from pykbroker.server.peers.peer import Peer
 
 
-LONGEST_S = 5.0  # for the answer of a leader
+LONGEST_S = 5.0  # For a ListOffsets request to another leader.
 
 
 class ShareServices:
-    """coordinator: of partitions' state, as far as it is kept here. states: asks it, or those of other brokers. leader:
-    hands out records. level: of the feature share.version."""
+    """The components that store share-partition state and deliver records.
+
+    `level` returns the current level of the feature share.version.
+
+    Attributes:
+        coordinator: The local share coordinator.
+        persister: The client of the share coordinators on all brokers.
+        manager: Delivers records to members.
+    """
 
     def __init__(
         self,
@@ -60,25 +67,25 @@ class ShareServices:
         dead_letters = DeadLetters(broker_id, current, clock, threads, replicas, image, peer, create_topics)
         self.leader = SharingLeader(config, clock, replicas, image, self.states, dead_letters, level, nursery)
 
-    async def readable_ends(self, places: Iterable[TopicPartition]) -> Mapping[TopicPartition, int]:
-        """How far consumers can read partitions, as their leaders know it; without those whose leaders cannot be asked."""
+    async def readable_ends(self, partitions: Iterable[TopicPartition]) -> Mapping[TopicPartition, int]:
+        """Return the partitions' high watermarks, omitting those whose leader is unavailable."""
         image = self._image()
-        found: dict[TopicPartition, int] = {}
+        offsets: dict[TopicPartition, int] = {}
         remote: dict[int, list[TopicPartition]] = {}
-        for place in places:
-            partition = image.partition(*place)
+        for topic_partition in partitions:
+            partition = image.partition(*topic_partition)
             if partition is not None and partition.leader == self._broker_id:
                 with suppress(ApiError):
-                    found[place] = self._replicas.partition(*place).high_watermark
+                    offsets[topic_partition] = self._replicas.partition(*topic_partition).high_watermark
             elif partition is not None and partition.leader >= 0:
-                remote.setdefault(partition.leader, []).append(place)
-        for leader, theirs in remote.items():
+                remote.setdefault(partition.leader, []).append(topic_partition)
+        for leader, led in remote.items():
             with suppress(OSError):
-                found |= await high_watermarks(self._peer(leader, "share state"), theirs, LONGEST_S)
-        return found
+                offsets |= await high_watermarks(self._peer(leader, "share state"), led, LONGEST_S)
+        return offsets
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """To be called after the replicas did."""
+        """Apply a new metadata image. Call this after the replicas have applied it."""
         self.coordinator.image_changed(old, new)
         if old.topics is not new.topics:
             self.leader.image_changed()

@@ -1,4 +1,4 @@
-"""What a leader reads of its log for a share group: whole batches, and which of them nobody gets."""
+"""Reads record batches for a share group, and marks the control batches and aborted batches that are not delivered."""
 
 from __future__ import annotations
 
@@ -13,34 +13,37 @@ from wire.records.batch import HEADER_SIZE, BatchHeader, iterate_batches, read_h
 from wire.records.markers import read_marker
 from wire.records.record import read_records
 
-MOST_BYTES = 1024 * 1024
-"""Of one read: the next request gets the rest. A longer batch comes alone, from its file."""
+MAX_READ_BYTES = 1024 * 1024
+"""The limit of one read. A larger batch is returned alone, as a slice of its file."""
 
 
 def read_shared(
     partition: Partition, offset: int, max_bytes: int, isolation: int
 ) -> tuple[bytes | FileSlice, list[Span]]:
-    """Batches from `offset` on, and what they are. Raises: ApiError OFFSET_OUT_OF_RANGE; OSError."""
-    got = partition.read(offset, min(max_bytes, MOST_BYTES), isolation, at_once=MOST_BYTES)
-    aborted = sorted(got.aborted, key=lambda each: each[1]) if isolation == READ_COMMITTED else ()
-    if isinstance(got.records, FileSlice):
-        header = read_header(got.records.read(HEADER_SIZE))
+    """Read batches from `offset` on, and return them with their offset spans.
+
+    Raise ApiError with OFFSET_OUT_OF_RANGE, or OSError, as `Partition.read` does.
+    """
+    result = partition.read(offset, min(max_bytes, MAX_READ_BYTES), isolation, at_once=MAX_READ_BYTES)
+    aborted = sorted(result.aborted, key=lambda each: each[1]) if isolation == READ_COMMITTED else ()
+    if isinstance(result.records, FileSlice):
+        header = read_header(result.records.read(HEADER_SIZE))
         is_aborted = header.is_transactional and any(each[0] == header.producer_id for each in aborted)
-        return got.records, [Span(header.base_offset, header.last_offset, is_aborted)]
-    return got.records, spans_of(got.records, aborted)
+        return result.records, [Span(header.base_offset, header.last_offset, is_aborted)]
+    return result.records, spans_of(result.records, aborted)
 
 
 def spans_of(data: bytes, aborted: Sequence[tuple[int, int]]) -> list[Span]:
-    """aborted: producer id and first offset of transactions, in the order of the log."""
+    """Return each batch's span. `aborted` has the producer ID and first offset of aborted transactions, in log order."""
     spans = []
-    left = list(aborted)
-    ending: set[int] = set()  # producers that write what is aborted later
+    upcoming = list(aborted)
+    aborting: set[int] = set()  # Producers whose current transaction aborts.
     for position, header in iterate_batches(data):
-        while left and left[0][1] <= header.last_offset:
-            ending.add(left.pop(0)[0])
-        is_aborted = header.is_transactional and header.producer_id in ending
+        while upcoming and upcoming[0][1] <= header.last_offset:
+            aborting.add(upcoming.pop(0)[0])
+        is_aborted = header.is_transactional and header.producer_id in aborting
         if header.is_control and is_aborted and ends_aborted(data, position, header):
-            ending.discard(header.producer_id)
+            aborting.discard(header.producer_id)
         spans.append(Span(header.base_offset, header.last_offset, header.is_control or is_aborted))
     return spans
 
@@ -51,17 +54,17 @@ def ends_aborted(data: bytes, position: int, header: BatchHeader) -> bool:
     return marker is not None and not marker.committed
 
 
-def part_with(data: bytes | FileSlice, handed: Iterable[Handed]) -> bytes | FileSlice:
-    """Of these batches those from the first to the last record that a member was given."""
-    rows = list(handed)
-    if not rows:
+def part_with(data: bytes | FileSlice, acquired: Iterable[Handed]) -> bytes | FileSlice:
+    """Trim `data` to the batches from the first acquired record to the last."""
+    ranges = list(acquired)
+    if not ranges:
         return b""
     if isinstance(data, FileSlice):
         return data
     begin = end = 0
     for position, header in iterate_batches(data):
-        if header.last_offset < rows[0].first:
+        if header.last_offset < ranges[0].first:
             begin = position + header.size
-        if header.base_offset <= rows[-1].last:
+        if header.base_offset <= ranges[-1].last:
             end = position + header.size
     return data[begin:end]

@@ -27,7 +27,7 @@ def asked(settings: dict[str, dict[str, str]], **client: str) -> AskedMetrics:
             return end.value
 
 
-def test_subscriptions_add_up() -> None:
+def test_matching_subscriptions_are_merged() -> None:
     settings = {
         "client-metrics/a": {"metrics": "one,two", "interval.ms": "5000"},
         "client-metrics/b": {"metrics": "three", "interval.ms": "1000", "match": "client_id=shop-.*"},
@@ -39,19 +39,19 @@ def test_subscriptions_add_up() -> None:
     assert asked({"client-metrics/all": {"metrics": "x,*"}}) == AskedMetrics(("*",), 300_000)
 
 
-def test_a_client_has_to_match_in_all_patterns() -> None:
+def test_client_must_match_all_patterns() -> None:
     settings = {"client-metrics/a": {"metrics": "one", "match": "client_id=a,client_software_name=b"}}
     assert asked(settings, client_id="a", client_software_name="b").metrics == ("one",)
     assert asked(settings, client_id="a").metrics == ()
 
 
-def test_what_is_no_pattern_is_refused() -> None:
+def test_invalid_pattern_is_rejected() -> None:
     for wrong in ("client_id=(", r"client_id=\bx"):
-        with pytest.raises(ValueError, match=r"missing|not served"):
+        with pytest.raises(ValueError, match=r"missing|not supported"):
             subscription({"match": wrong})
 
 
-def test_each_broker_gives_a_subscription_the_same_id() -> None:
+def test_subscription_id_is_the_same_on_every_broker() -> None:
     assert ASKED.id_for(ID) == AskedMetrics(*ASKED).id_for(ID) != ASKED._replace(interval_ms=2000).id_for(ID)
     assert all(-(1 << 31) <= ASKED.id_for(bytes([each]) * 16) < 1 << 31 for each in range(50))
 
@@ -94,7 +94,7 @@ OLD, ODD = ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_
         [(ask, 0, FINE), (push, 500, FINE), (push_last, 501, FINE), (push, 5000, WRONG)],
     ],
 )
-def test_who_may_do_what_when(steps: list[tuple[Step, int, ErrorCode]]) -> None:
+def test_request_sequences_get_the_expected_errors(steps: list[tuple[Step, int, ErrorCode]]) -> None:
     client = TelemetryClient(ID, {}, ASKED, 0)
     for number, (step, now_ms, expected) in enumerate(steps):
         try:
@@ -105,7 +105,7 @@ def test_who_may_do_what_when(steps: list[tuple[Step, int, ErrorCode]]) -> None:
         assert found is expected, number
 
 
-def test_a_client_is_known_until_subscriptions_change_or_it_is_silent() -> None:
+def test_client_is_dropped_on_subscription_change_or_expiry() -> None:
     telemetry = ClientTelemetry(1000)
     client = TelemetryClient(ID, {}, ASKED, telemetry.round)
     telemetry.add(client, 0)
@@ -115,7 +115,7 @@ def test_a_client_is_known_until_subscriptions_change_or_it_is_silent() -> None:
     assert telemetry.client(ID, 60_000) is None
 
 
-def test_sums_grow_and_gauges_change() -> None:
+def test_deltas_accumulate_and_gauges_are_replaced() -> None:
     pushed = Pushed()
     for value in (3.0, 4.0):
         points = [Point("sum", (), value, True), Point("gauge", (), value, False)]
@@ -125,8 +125,8 @@ def test_sums_grow_and_gauges_change() -> None:
     assert not list(pushed)
 
 
-def test_there_is_room_for_so_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.core.telemetry.pushed.MOST_BYTES", 3000)
+def test_pushed_values_are_bounded_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pykbroker.core.telemetry.pushed.MAX_BYTES", 3000)
     pushed = Pushed()
     points = [Point("m", (("topic", f"{number}" * 500),), 1.0, False) for number in range(5)]
     pushed.take(ID, {}, points, now_ms=0, until_ms=10_000)
@@ -136,7 +136,7 @@ def test_there_is_room_for_so_much(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [len(each.values) for each in pushed] == [3]
 
 
-def test_a_push_costs_the_same_however_many_clients_there_are() -> None:
+def test_push_cost_is_independent_of_the_client_count() -> None:
     class Counting(Pushed):
         looks = 0
 

@@ -13,7 +13,7 @@ from tests.core.telemetry.otlp_message import gauge, message, part, point, total
 REAL = Path(__file__).with_name("pushed_by_librdkafka.bin").read_bytes()
 
 
-def test_a_push_of_librdkafka() -> None:
+def test_parses_a_librdkafka_push() -> None:
     found = {each.name.removeprefix("org.apache.kafka.producer."): each for each in points_of(REAL)}
     assert found["connection.creation.total"].is_delta
     assert not found["record.queue.time.avg"].is_delta
@@ -21,7 +21,7 @@ def test_a_push_of_librdkafka() -> None:
     assert len(found) == 10
 
 
-def test_values_and_what_they_are_of() -> None:
+def test_parses_values_with_their_attributes() -> None:
     data = message(
         gauge("queue", point(0.5, topic="orders"), point(-7, partition=-1)),
         total("sent", point(3)),
@@ -37,7 +37,7 @@ def test_values_and_what_they_are_of() -> None:
     ]
 
 
-def test_a_push_that_is_cut_or_changed_is_no_bug() -> None:
+def test_truncated_or_corrupt_push_raises_no_unexpected_error() -> None:
     """Anything else than Malformed would be one."""
     read = 0
     for at in range(0, len(REAL), 3):
@@ -65,9 +65,9 @@ MOST = 20  # of everything
     ],
     ids=["points", "attributes", "fields", "a number without end", "a part that is too long", "a group"],
 )
-def test_what_is_refused(data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("MOST_POINTS", "MOST_ATTRIBUTES"):
+def test_malformed_or_oversized_push_is_rejected(data: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("MAX_POINTS", "MAX_ATTRIBUTES"):
         monkeypatch.setattr(otlp, name, MOST)
-    monkeypatch.setattr(otlp, "MOST_FIELDS", 100 * MOST)
+    monkeypatch.setattr(otlp, "MAX_FIELDS", 100 * MOST)
     with pytest.raises(Malformed):
         points_of(data)

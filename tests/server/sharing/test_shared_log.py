@@ -46,15 +46,15 @@ def test_aborted_transactions_and_markers_are_skipped() -> None:
     ]
 
 
-def test_a_member_gets_the_batches_of_its_records() -> None:
+def test_batches_are_trimmed_to_the_acquired_records() -> None:
     log = [batch(offset, 7) for offset in (0, 2, 4, 6)]
     assert part_with(b"".join(log), [Handed(3, 3, 1), Handed(4, 4, 2)]) == log[1] + log[2]
     assert part_with(b"".join(log), []) == b""
 
 
-def test_a_long_batch_stays_in_its_file(broker: DataPath, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_batch_is_returned_as_a_file_slice(broker: DataPath, monkeypatch: pytest.MonkeyPatch) -> None:
     """It comes alone, and is skipped as a whole if its transaction was aborted."""
-    monkeypatch.setattr("pykbroker.server.sharing.shared_log.MOST_BYTES", 500)
+    monkeypatch.setattr("pykbroker.server.sharing.shared_log.MAX_READ_BYTES", 500)
     broker.have(topic("t"))
     partition = broker.partition()
     how = {"producer_epoch": 0, "base_sequence": 0, "attributes": TRANSACTIONAL_BIT}

@@ -71,7 +71,7 @@ async def letters(served: Served, count: int) -> list[StoredRecord]:
 
 
 @pytest.mark.parametrize("copies", ["true", "false"])
-def test_rejected_records_and_those_that_come_too_often(copies: str) -> None:
+def test_rejected_and_overdelivered_records_become_dead_letters(copies: str) -> None:
     async def main(served: Served) -> None:
         await prepare(served, copies, b"a", b"b", b"c")
         async with await served.connect("member") as client:
@@ -95,7 +95,7 @@ def test_rejected_records_and_those_that_come_too_often(copies: str) -> None:
     serve(main)
 
 
-def test_a_record_that_the_topic_does_not_take_keeps_no_other_away(caplog: pytest.LogCaptureFixture) -> None:
+def test_oversized_dead_letter_does_not_block_others(caplog: pytest.LogCaptureFixture) -> None:
     async def main(served: Served) -> None:
         settings = {"errors.deadletterqueue.group.enable": "true", "max.message.bytes": "1000"}
         await create_topic(served.broker, "dlq.g", 1, settings)
@@ -104,13 +104,13 @@ def test_a_record_that_the_topic_does_not_take_keeps_no_other_away(caplog: pytes
             await answer_for(client, [REJECT])
         assert [len(each.value or b"") for each in await letters(served, 3)] == [300, 301, 302]
         with trio.fail_after(10):
-            while "group g gives up records of orders-0 from 0 on" not in caplog.text:  # noqa: ASYNC110 - wakes nobody
+            while "group g is archiving records of orders-0 from offset 0" not in caplog.text:  # noqa: ASYNC110 - wakes nobody
                 await trio.sleep(0.1)
 
     serve(main)
 
 
-def test_records_of_one_batch_that_others_stand_between() -> None:
+def test_nonadjacent_records_of_one_batch() -> None:
     async def main(served: Served) -> None:
         await prepare(served, "true", b"a", b"b", b"c")
         async with await served.connect("member") as client:
@@ -120,7 +120,7 @@ def test_records_of_one_batch_that_others_stand_between() -> None:
     serve(main)
 
 
-def test_of_a_batch_only_what_is_given_up_is_kept() -> None:
+def test_only_dead_letters_of_a_batch_are_kept() -> None:
     """It may have millions of records."""
     batch = build_batch([Record(0, 0, None, b"%d" % number, ()) for number in range(100)], codec=Codec.GZIP)
     assert unpacked(batch, 7, 8) == {7: (None, b"7"), 8: (None, b"8")}

@@ -70,7 +70,7 @@ BUGS = (
         edits=(
             Edit(
                 SESSIONS,
-                "\n            or self.sent_log_start_offset != answer.log_start_offset\n",
+                "\n            or self.sent_log_start_offset != response.log_start_offset\n",
                 "\n",
             ),
         ),
