@@ -207,8 +207,8 @@ async def test_changed_users_are_in_force_at_the_next_login(autojump_clock: Any)
 @pytest.mark.parametrize(
     ("settings", "words"),
     [
-        ({"sasl_enabled_mechanisms": "GSSAPI"}, "GSSAPI: not served"),
-        ({"sasl_enabled_mechanisms": ""}, "nobody could log in"),
+        ({"sasl_enabled_mechanisms": "GSSAPI"}, "GSSAPI: not supported"),
+        ({"sasl_enabled_mechanisms": ""}, "no client could authenticate"),
         ({"listener_name_ext_plain_sasl_jaas_config": "X required;"}, "PLAIN has no users"),
         ({"listener_name_ext_plain_sasl_jaas_config": 'X required a="planted'}, "at line 1"),
         ({"sasl_server_callback_handler_class": "org.example.Check"}, "cannot load a Java class"),

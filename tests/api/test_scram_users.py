@@ -107,6 +107,6 @@ def test_what_is_stored_is_read_again_and_not_shown() -> None:
     "text", ["", "planted", "salt=planted", "salt=,stored_key=,server_key=,iterations=1"]
 )
 def test_a_fault_in_what_is_stored_is_told_without_it(text: str) -> None:
-    with pytest.raises(ValueError, match="no SCRAM credential") as caught:
+    with pytest.raises(ValueError, match="not a valid SCRAM credential") as caught:
         parse_credential(text)
     assert "planted" not in str(caught.value)

@@ -149,7 +149,7 @@ def test_serve_does_not_import_click() -> None:
             [],
             {"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092"},
             78,
-            "pykbroker: sasl.enabled.mechanisms=GSSAPI: not served (listener SASL_PLAINTEXT); give one or more of "
+            "pykbroker: sasl.enabled.mechanisms=GSSAPI: not supported (listener SASL_PLAINTEXT); give one or more of "
             + ", ".join(MECHANISMS),
         ),
         (

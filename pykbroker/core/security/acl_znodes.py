@@ -1,11 +1,11 @@
-"""ACLs as Kafka's AclAuthorizer has them in ZooKeeper, so that its brokers and tools share them.
+"""The ZooKeeper format of ACLs, which is that of Kafka's AclAuthorizer so that its brokers and tools can share them.
 
     /kafka-acl/Topic/orders                       {"version":1,"acls":[{"principal":"User:alice","operation":"Read",...}]}
-    /kafka-acl-extended/prefixed/Topic/orders-    the same, of all topics whose names begin so
-    /kafka-acl-changes/acl_changes_0000000007     TOPIC:orders    whoever changes ACLs writes one, and all read them anew
+    /kafka-acl-extended/prefixed/Topic/orders-    the same, for all topics with this prefix
+    /kafka-acl-changes/acl_changes_0000000007     TOPIC:orders    a notification that makes all brokers reload these ACLs
     /kafka-acl-extended-changes/acl_changes_...   {"version":1,"resourceType":"TOPIC","name":"orders-",...}
 
-Kafka counterparts: kafka.zk.ZkAclStore, ZkAclChangeStore, AclEntry.
+Kafka counterparts: kafka.zk.ZkAclStore, ZkAclChangeStore and AclEntry.
 """
 
 from __future__ import annotations
@@ -31,34 +31,34 @@ from pykbroker.core.security.operations import AclOperation, Kind
 
 ROOTS = {LITERAL: "/kafka-acl", PREFIXED: "/kafka-acl-extended/prefixed"}
 CHANGES = {LITERAL: "/kafka-acl-changes", PREFIXED: "/kafka-acl-extended-changes"}
-CHANGE_PREFIXES = {form: f"{directory}/acl_changes_" for form, directory in CHANGES.items()}
+CHANGE_PREFIXES = {pattern_type: f"{directory}/acl_changes_" for pattern_type, directory in CHANGES.items()}
 
 
 def pascal(name: str) -> str:
-    """TRANSACTIONAL_ID -> TransactionalId."""
+    """Convert a name such as TRANSACTIONAL_ID to TransactionalId."""
     return "".join(part.capitalize() for part in name.split("_"))
 
 
-KIND_NAMES = {int(kind): pascal(kind.name) for kind in Kind}
+KIND_NAMES = {int(resource_type): pascal(resource_type.name) for resource_type in Kind}
 OPERATION_NAMES = {ALL: "All"} | {int(each): pascal(each.name) for each in AclOperation}
 PERMISSION_NAMES = {ALLOW: "Allow", DENY: "Deny"}
 
-KINDS = {name.upper(): kind for kind, name in KIND_NAMES.items()}
+KINDS = {name.upper(): resource_type for resource_type, name in KIND_NAMES.items()}
 OPERATIONS = {name.upper(): operation for operation, name in OPERATION_NAMES.items()}
 PERMISSIONS = {name.upper(): permission for permission, name in PERMISSION_NAMES.items()}
 
 NOBODY: Rules = with_entries({}, [Entry(EVERYBODY, EVERY_HOST, ALL, DENY)])
-"""What stands for ACLs that cannot be read: some of them may have been denials."""
+"""The substitute for ACLs that cannot be parsed, because they may have included a denial."""
 
 PATHS = (
     *CHANGES.values(),
-    *(f"{root}/{kind}" for root in ROOTS.values() for kind in KIND_NAMES.values()),
+    *(f"{root}/{resource_type}" for root in ROOTS.values() for resource_type in KIND_NAMES.values()),
 )
-"""Every broker with an authorizer makes sure that these are there, with what is above them."""
+"""The znodes that every broker with an authorizer creates if they are missing."""
 
 
-def kind_path(kind: int, form: int) -> str:
-    return f"{ROOTS[form]}/{KIND_NAMES[kind]}"
+def kind_path(resource_type: int, pattern_type: int) -> str:
+    return f"{ROOTS[pattern_type]}/{KIND_NAMES[resource_type]}"
 
 
 def path_of(pattern: Pattern) -> str:
@@ -66,48 +66,47 @@ def path_of(pattern: Pattern) -> str:
 
 
 def pattern_of(path: str) -> Pattern | None:
-    """Whose ACLs stand there; None if no ACLs do."""
-    for form, root in ROOTS.items():
+    """Return the pattern whose ACLs are stored at `path`, or None if it is not an ACL path."""
+    for pattern_type, root in ROOTS.items():
         if path.startswith(f"{root}/"):
-            kind, _, name = path.removeprefix(f"{root}/").partition("/")
-            if name and kind.upper() in KINDS:
-                return Pattern(KINDS[kind.upper()], name, form)
+            resource_type, _, name = path.removeprefix(f"{root}/").partition("/")
+            if name and resource_type.upper() in KINDS:
+                return Pattern(KINDS[resource_type.upper()], name, pattern_type)
     return None
 
 
 def format_acls(rules: Rules) -> bytes:
     rows = ",".join(
         f'{{"principal":{quote(principal)},{permission},"host":{quote(host)}}}'
-        for (principal, host), said in rules.items()
-        for permission in formatted(said)
+        for (principal, host), mask in rules.items()
+        for permission in formatted(mask)
     )
     return f'{{"version":1,"acls":[{rows}]}}'.encode()
 
 
 @lru_cache(1000)
-def formatted(said: int) -> list[str]:
-    """Fields of entries for the same principal and host."""
+def formatted(mask: int) -> list[str]:
+    """Return the permissionType and operation JSON fields for each entry in a bit mask."""
     return [
         f'"permissionType":"{PERMISSION_NAMES[permission]}","operation":"{OPERATION_NAMES[operation]}"'
-        for operation, permission in told_by(said)
+        for operation, permission in told_by(mask)
     ]
 
 
 def parse_acls(path: str, data: bytes | None) -> Rules:
-    """Raises: MalformedZnode, also where only one entry cannot be read: it may be a denial."""
+    """Parse a pattern's ACLs. Raise MalformedZnode if even one entry is invalid, because it may be a denial."""
     if not data:
         return {}
     with Reading(path, data) as value:
         if value["version"] != 1:
-            raise ValueError(f"version {value['version']!r} is not known")
-        return with_entries({}, [_entry(each) for each in value["acls"]])
+            raise ValueError(f"unknown ACL format version {value['version']!r}")
+        return with_entries({}, [_parse_entry(each) for each in value["acls"]])
 
 
-def _entry(value: dict[str, str]) -> Entry:
-    """Raises: KeyError, ValueError."""
+def _parse_entry(value: dict[str, str]) -> Entry:
     principal = text_of(value["principal"])
     if ":" not in principal:
-        raise ValueError(f"{principal!r} is no principal")
+        raise ValueError(f"invalid principal {principal!r}; expected TYPE:NAME")
     return Entry(
         principal,
         text_of(value["host"]),
@@ -117,31 +116,31 @@ def _entry(value: dict[str, str]) -> Entry:
 
 
 def format_change(pattern: Pattern) -> bytes:
-    kind = Kind(pattern.kind).name
+    resource_type = Kind(pattern.kind).name
     if pattern.form == LITERAL:
-        return f"{kind}:{pattern.name}".encode()
-    return f'{{"version":1,"resourceType":"{kind}","name":{quote(pattern.name)},"patternType":"PREFIXED"}}'.encode()
+        return f"{resource_type}:{pattern.name}".encode()
+    return f'{{"version":1,"resourceType":"{resource_type}","name":{quote(pattern.name)},"patternType":"PREFIXED"}}'.encode()
 
 
 def parse_change(path: str, data: bytes | None) -> Pattern:
-    """Whose ACLs have changed. Raises: MalformedZnode."""
+    """Return the pattern that a change notification refers to. Raise MalformedZnode if it is invalid."""
     try:
         if path.startswith(f"{CHANGES[LITERAL]}/"):
-            kind, colon, name = (data or b"").decode().partition(":")
+            resource_type, colon, name = (data or b"").decode().partition(":")
             if not colon:
-                raise ValueError("KIND:NAME belongs there")
-            return Pattern(_kind(kind), name)
+                raise ValueError("expected RESOURCE_TYPE:NAME")
+            return Pattern(_parse_resource_type(resource_type), name)
         value = parse(path, data)
         if value["patternType"].upper() not in ("PREFIXED", "LITERAL"):
-            raise ValueError(f"{value['patternType']!r} is no pattern")
-        form = PREFIXED if value["patternType"].upper() == "PREFIXED" else LITERAL
-        return Pattern(_kind(value["resourceType"]), text_of(value["name"]), form)
+            raise ValueError(f"unknown pattern type {value['patternType']!r}")
+        pattern_type = PREFIXED if value["patternType"].upper() == "PREFIXED" else LITERAL
+        return Pattern(_parse_resource_type(value["resourceType"]), text_of(value["name"]), pattern_type)
     except MalformedZnode:
         raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise MalformedZnode(path, data, repr(error)) from None
 
 
-def _kind(text: str) -> int:
-    """Former versions of Kafka wrote Topic, later ones TOPIC. Raises: KeyError."""
+def _parse_resource_type(text: str) -> int:
+    """Parse a resource type. Older Kafka versions wrote Topic, and newer ones write TOPIC."""
     return KINDS[text.upper().replace("_", "")]

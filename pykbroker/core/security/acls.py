@@ -1,17 +1,17 @@
-"""Access control lists: who may do what to which resources, and the decision that follows from them.
+"""Access control lists (ACLs) and the authorization decisions that follow from them.
 
-An ACL allows or denies one operation on a resource to one principal from one host. Resources are named by a pattern: the
-literal name, a prefix of names, or the literal `*` for all; principals and hosts by themselves or `User:*` and `*` for all;
-hosts also by their network, `10.0.0.0/8`.
+An ACL allows or denies one operation on a resource to one principal from one host. A resource pattern is a literal
+name, a name prefix, or the wildcard `*`. The wildcard principal is `User:*`. A host is an address, a network such as
+`10.0.0.0/8`, or `*`.
 
-    the operations allowed by all ACLs that bear on the resource, and what these imply, without those denied by any of them
+An operation is permitted if a matching ACL allows or implies it, and no matching ACL denies it. Super users may do
+everything. For a resource without any ACL, allow.everyone.if.no.acl.found decides.
 
-A super user may do everything; to whom no ACL speaks of the resource at all, `open` applies.
+The ACLs of one pattern, principal and host are stored as one bit mask: bit n allows AclOperation n, and bit 32 + n
+denies it. So a decision takes a few dict lookups however many ACLs exist, and covers all operations at once.
 
-All ACLs of one pattern for one principal and host are a single number (`Rules`): bit n allows AclOperation n, and bit 32 + n
-denies it. So a decision is a few look-ups by name, however many ACLs there are, and its result are all operations at once.
-
-The numbers are those of org.apache.kafka.common.acl and .resource. (Kafka: StandardAuthorizerData, AclAuthorizer)
+The numeric codes are those of org.apache.kafka.common.acl and .resource. Kafka counterparts: StandardAuthorizerData and
+AclAuthorizer.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from typing import NamedTuple
 
 from pykbroker.core.security.operations import AclOperation, Kind, bits
 
-ANY = 1  # in filters: of kinds, patterns, operations and permissions
-ALL = 2  # operation
+ANY = 1  # In a filter, this matches every resource type, pattern type, operation or permission.
+ALL = 2  # The operation that stands for all operations.
 DENY, ALLOW = 2, 3
 MATCH, LITERAL, PREFIXED = 2, 3, 4
 EVERYTHING = "*"
@@ -41,7 +41,7 @@ LOW = (1 << DENIED_FROM) - 1
 
 
 class Pattern(NamedTuple):
-    """The resources of one kind that an ACL is about. form: LITERAL or PREFIXED."""
+    """The resources that an ACL applies to. `pattern_type` is LITERAL or PREFIXED."""
 
     kind: int
     name: str
@@ -49,7 +49,7 @@ class Pattern(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """What an ACL says of its resources. principal: as text. permission: ALLOW or DENY."""
+    """An ACL without its resource pattern. `permission` is ALLOW or DENY. Kafka counterpart: AccessControlEntry."""
 
     principal: str
     host: str
@@ -58,36 +58,36 @@ class Entry(NamedTuple):
 
 
 Rules = Mapping[tuple[str, str], int]
-"""All entries of one pattern, by principal and host. It never changes: another one takes its place."""
+"""The ACLs of one pattern, as bit masks by principal and host. It is replaced, never mutated."""
 
 
 @lru_cache(1000)
-def told_by(said: int) -> tuple[tuple[int, int], ...]:
-    """Operations and permissions. Most principals have the same ones."""
+def told_by(mask: int) -> tuple[tuple[int, int], ...]:
+    """Return the (operation, permission) pairs of a bit mask. It is cached because most principals have the same mask."""
     return tuple(
         (operation, permission)
         for operation in sorted(OPERATIONS)
-        for permission, first in ((ALLOW, 0), (DENY, DENIED_FROM))
-        if said >> first + operation & 1
+        for permission, shift in ((ALLOW, 0), (DENY, DENIED_FROM))
+        if mask >> shift + operation & 1
     )
 
 
 def with_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
-    made = dict(rules)
+    result = dict(rules)
     for each in entries:
-        who = (each.principal, each.host)
-        made[who] = made.get(who, 0) | _bit(each)
-    return made
+        key = (each.principal, each.host)
+        result[key] = result.get(key, 0) | _bit(each)
+    return result
 
 
 def without_entries(rules: Rules, entries: Iterable[Entry]) -> Rules:
-    made = dict(rules)
+    result = dict(rules)
     for each in entries:
-        who = (each.principal, each.host)
-        left = made.pop(who, 0) & ~_bit(each)
-        if left:
-            made[who] = left
-    return made
+        key = (each.principal, each.host)
+        remaining = result.pop(key, 0) & ~_bit(each)
+        if remaining:
+            result[key] = remaining
+    return result
 
 
 def _bit(entry: Entry) -> int:
@@ -95,7 +95,10 @@ def _bit(entry: Entry) -> int:
 
 
 class Filter(NamedTuple):
-    """Finds ACLs. None and ANY match everything; MATCH finds all patterns that bear on the resource called `name`."""
+    """A filter for ACLs. Kafka counterpart: AclBindingFilter.
+
+    None and ANY match everything. The pattern type MATCH selects all patterns that apply to the resource `name`.
+    """
 
     kind: int = ANY
     name: str | None = None
@@ -117,58 +120,59 @@ class Filter(NamedTuple):
         return pattern.name == EVERYTHING
 
     def chosen(self, rules: Rules) -> list[Entry]:
-        """Those entries of a pattern that fits."""
+        """Return the entries of one pattern that match the filter's principal, host, operation and permission."""
         return [
             Entry(principal, host, operation, permission)
-            for (principal, host), said in rules.items()
+            for (principal, host), mask in rules.items()
             if self.principal in (None, principal) and self.host in (None, host)
-            for operation, permission in told_by(said)
+            for operation, permission in told_by(mask)
             if self.operation in (ANY, operation) and self.permission in (ANY, permission)
         ]
 
 
 def network_of(host: str) -> IPv4Network | IPv6Network:
-    """Of an address and the length of its prefix. Raises: ValueError."""
+    """Parse a network in CIDR notation. Raise ValueError if it is invalid."""
     address, slash, length = host.partition("/")
     if not slash or not (length.isascii() and length.isdigit()):
-        raise ValueError(f"{host!r} is no network; expected is ADDRESS/LENGTH, such as 10.0.0.0/8")
+        raise ValueError(f"{host!r} is not a valid network; expected ADDRESS/LENGTH, such as 10.0.0.0/8")
     return ip_network((address, int(length)), strict=False)
 
 
 class Networks:
-    """Those that ACLs name as hosts, by the number that all their addresses begin with."""
+    """An index of the networks that ACLs name as hosts, by address prefix."""
 
     def __init__(self) -> None:
-        self._uses: Counter[str] = Counter()  # how many patterns have ACLs for each
-        self._names: dict[tuple[int, int], dict[int, tuple[str, ...]]] = {}  # by IP version and prefix length
+        self._uses: Counter[str] = Counter()  # The number of patterns that name each network.
+        # By IP version and prefix length, then by prefix.
+        self._names: dict[tuple[int, int], dict[int, tuple[str, ...]]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._names)
 
-    def count(self, name: str, more: int) -> None:
+    def count(self, name: str, delta: int) -> None:
         before = self._uses[name]
-        self._uses[name] += more
+        self._uses[name] += delta
         if before and self._uses[name]:
             return
         try:
             network = network_of(name)
-        except ValueError:  # nobody is in it
+        except ValueError:  # An invalid network matches no host.
             return
-        begins = int(network.network_address) >> network.max_prefixlen - network.prefixlen
-        held = self._names.setdefault((network.version, network.prefixlen), {})
-        others = tuple(each for each in held.get(begins, ()) if each != name)
+        prefix = int(network.network_address) >> network.max_prefixlen - network.prefixlen
+        table = self._names.setdefault((network.version, network.prefixlen), {})
+        others = tuple(each for each in table.get(prefix, ()) if each != name)
         names = others if before else (*others, name)
         if names:
-            held[begins] = names
+            table[prefix] = names
         else:
-            del held[begins]
-            if not held:
+            del table[prefix]
+            if not table:
                 del self._names[network.version, network.prefixlen]
         if before:
             del self._uses[name]
 
     def around(self, host: str) -> list[str]:
-        """Those that the host is in, as ACLs name them."""
+        """Return the networks that contain the host, spelled as in the ACLs."""
         address = address_of(host)
         if address is None:
             return []
@@ -188,25 +192,25 @@ def address_of(host: str) -> IPv4Address | IPv6Address | None:
         return None
 
 
-class _OfKind:
-    """The patterns for one kind of resource. lengths: of the prefixes, in order."""
+class _PatternIndex:
+    """The literal and prefixed patterns of one resource type."""
 
     __slots__ = ("lengths", "literal", "prefixed")
 
     def __init__(self) -> None:
         self.literal: dict[str, Rules] = {}
         self.prefixed: dict[str, Rules] = {}
-        self.lengths: dict[int, int] = {}  # and how many prefixes have them
+        self.lengths: dict[int, int] = {}  # The number of prefixes of each length, sorted by length.
 
-    def of_form(self, form: int) -> dict[str, Rules]:
-        return self.prefixed if form == PREFIXED else self.literal
+    def of_pattern_type(self, pattern_type: int) -> dict[str, Rules]:
+        return self.prefixed if pattern_type == PREFIXED else self.literal
 
-    def count(self, length: int, more: int) -> None:
+    def count(self, length: int, delta: int) -> None:
         counts = dict(self.lengths)
-        counts[length] = counts.get(length, 0) + more
+        counts[length] = counts.get(length, 0) + delta
         self.lengths = {each: counts[each] for each in sorted(counts) if counts[each]}
 
-    def bearing_on(self, name: str) -> list[Rules]:
+    def matching_rules(self, name: str) -> list[Rules]:
         found = [rules for rules in (self.literal.get(name), self.literal.get(EVERYTHING)) if rules]
         for length in self.lengths:
             if length > len(name):
@@ -218,52 +222,57 @@ class _OfKind:
 
 
 class Acls:
-    """All ACLs of a cluster. One thread at a time changes them, and others may ask meanwhile: each pattern is as it was, or
-    as it is. changes: so far.
+    """All ACLs of a cluster. `version` counts the changes.
+
+    Only one thread may write at a time. Concurrent readers see either the old or the new ACLs of each pattern.
     """
 
     def __init__(self) -> None:
-        self._kinds = {int(kind): _OfKind() for kind in Kind}
-        self._patterns: dict[tuple[int, str], dict[Pattern, None]] = {}  # by kind and principal
+        self._indexes = {int(resource_type): _PatternIndex() for resource_type in Kind}
+        self._patterns: dict[tuple[int, str], dict[Pattern, None]] = {}  # By resource type and principal.
         self._networks = Networks()
         self._count = 0
         self.changes = 0
 
     def __len__(self) -> int:
-        """Of principals, each with a host and a pattern."""
+        """Return the number of (pattern, principal, host) combinations."""
         return self._count
 
     def rules(self, pattern: Pattern) -> Rules:
-        return self._kinds[pattern.kind].of_form(pattern.form).get(pattern.name, {})
+        return self._indexes[pattern.kind].of_pattern_type(pattern.form).get(pattern.name, {})
 
     def put(self, pattern: Pattern, rules: Rules) -> None:
-        """All that is said of it from now on; nothing, if they are empty."""
-        of_kind = self._kinds[pattern.kind]
-        held = of_kind.of_form(pattern.form)
-        before = held.get(pattern.name, {})
+        """Replace the ACLs of a pattern. Empty `rules` remove it."""
+        index = self._indexes[pattern.kind]
+        table = index.of_pattern_type(pattern.form)
+        before = table.get(pattern.name, {})
         if rules is before or rules == before:
             return
         self._count += len(rules) - len(before)
-        # Of thousands mostly one has come or gone.
-        came, went = rules.keys() - before.keys(), before.keys() - rules.keys()
-        was: set[str] = set()
-        now: set[str] = set()
-        if any("/" in host for _, host in came | went):
-            was, now = ({host for _, host in each if "/" in host} for each in (before, rules))
-        for network in now - was:  # first, so that no denial is passed over
+        # Usually only one of thousands has been added or removed.
+        added, removed = rules.keys() - before.keys(), before.keys() - rules.keys()
+        old_networks: set[str] = set()
+        new_networks: set[str] = set()
+        if any("/" in host for _, host in added | removed):
+            old_networks, new_networks = (
+                {host for _, host in each if "/" in host} for each in (before, rules)
+            )
+        for network in (
+            new_networks - old_networks
+        ):  # Index new networks first, so that a concurrent reader misses no denial.
             self._networks.count(network, 1)
         if rules:
-            held[pattern.name] = rules
+            table[pattern.name] = rules
         else:
-            held.pop(pattern.name, None)
+            table.pop(pattern.name, None)
         if pattern.form == PREFIXED and bool(before) != bool(rules):
-            of_kind.count(len(pattern.name), 1 if rules else -1)
-        for network in was - now:
+            index.count(len(pattern.name), 1 if rules else -1)
+        for network in old_networks - new_networks:
             self._networks.count(network, -1)
-        for principal, _ in came:
+        for principal, _ in added:
             self._patterns.setdefault((pattern.kind, principal), {})[pattern] = None
-        still = {principal for principal, _ in rules} if went else set()
-        for principal in {principal for principal, _ in went} - still:
+        kept = {principal for principal, _ in rules} if removed else set()
+        for principal in {principal for principal, _ in removed} - kept:
             named = self._patterns[pattern.kind, principal]
             del named[pattern]
             if not named:
@@ -271,57 +280,72 @@ class Acls:
         self.changes += 1
 
     def patterns(self) -> list[tuple[Pattern, Rules]]:
-        """All, as they are at this moment."""
+        """Return a snapshot of all patterns with their ACLs."""
         return [
-            (Pattern(kind, name, form), rules)
-            for kind, of_kind in self._kinds.items()
-            for form in (LITERAL, PREFIXED)
-            for name, rules in list(of_kind.of_form(form).items())
+            (Pattern(resource_type, name, pattern_type), rules)
+            for resource_type, index in self._indexes.items()
+            for pattern_type in (LITERAL, PREFIXED)
+            for name, rules in list(index.of_pattern_type(pattern_type).items())
         ]
 
-    def find(self, wanted: Filter) -> list[tuple[Pattern, list[Entry]]]:
-        """The ACLs that the filter finds, by pattern."""
+    def find(self, acl_filter: Filter) -> list[tuple[Pattern, list[Entry]]]:
+        """Return the ACLs that match the filter, grouped by pattern."""
         found = []
-        for pattern, rules in self._candidates(wanted):
-            if wanted.fits(pattern):
-                entries = wanted.chosen(rules)
+        for pattern, rules in self._candidates(acl_filter):
+            if acl_filter.fits(pattern):
+                entries = acl_filter.chosen(rules)
                 if entries:
                     found.append((pattern, entries))
         return found
 
-    def _candidates(self, wanted: Filter) -> Iterable[tuple[Pattern, Rules]]:
-        if wanted.name is None or wanted.form == MATCH:
+    def _candidates(self, acl_filter: Filter) -> Iterable[tuple[Pattern, Rules]]:
+        if acl_filter.name is None or acl_filter.form == MATCH:
             return self.patterns()
-        kinds = Kind if wanted.kind == ANY else [kind for kind in Kind if kind == wanted.kind]
-        named = (Pattern(int(kind), wanted.name, form) for kind in kinds for form in (LITERAL, PREFIXED))
+        resource_types = (
+            Kind
+            if acl_filter.kind == ANY
+            else [resource_type for resource_type in Kind if resource_type == acl_filter.kind]
+        )
+        named = (
+            Pattern(int(resource_type), acl_filter.name, pattern_type)
+            for resource_type in resource_types
+            for pattern_type in (LITERAL, PREFIXED)
+        )
         return [(pattern, self.rules(pattern)) for pattern in named]
 
-    def rights(self, principal: str, host: str, kind: int, name: str) -> int | None:
-        """The operations that ACLs allow, as in `bits`; None if none speaks of the resource."""
-        found = self._kinds[kind].bearing_on(name)
+    def rights(self, principal: str, host: str, resource_type: int, name: str) -> int | None:
+        """Return the bit field of allowed operations, or None if no ACL applies to the resource."""
+        found = self._indexes[resource_type].matching_rules(name)
         if not found:
             return None
-        said = 0
-        everywhere, anybody, anyhow = (principal, EVERY_HOST), (EVERYBODY, host), (EVERYBODY, EVERY_HOST)
+        mask = 0
+        any_host, any_principal, any_both = (
+            (principal, EVERY_HOST),
+            (EVERYBODY, host),
+            (EVERYBODY, EVERY_HOST),
+        )
         for rules in found:
-            of = rules.get
-            said |= of((principal, host), 0) | of(everywhere, 0) | of(anybody, 0) | of(anyhow, 0)
+            get = rules.get
+            mask |= get((principal, host), 0) | get(any_host, 0) | get(any_principal, 0) | get(any_both, 0)
         others = self._networks.around(host) if self._networks else []
         if ":" in host:
             others.append(in_javas_words(host))
-        for also in others:
+        for alias in others:
             for rules in found:
-                said |= rules.get((principal, also), 0) | rules.get((EVERYBODY, also), 0)
-        return effective(said)
+                mask |= rules.get((principal, alias), 0) | rules.get((EVERYBODY, alias), 0)
+        return effective(mask)
 
-    def patterns_for(self, principal: str, kind: int) -> list[Pattern]:
-        """Those whose ACLs name the principal, or everybody."""
-        return [*self._patterns.get((kind, principal), ()), *self._patterns.get((kind, EVERYBODY), ())]
+    def patterns_for(self, principal: str, resource_type: int) -> list[Pattern]:
+        """Return the patterns that have ACLs for this principal or the wildcard principal."""
+        return [
+            *self._patterns.get((resource_type, principal), ()),
+            *self._patterns.get((resource_type, EVERYBODY), ()),
+        ]
 
 
 @lru_cache(1000)
 def in_javas_words(host: str) -> str:
-    """0:0:0:0:0:0:0:1 for ::1: so Apache Kafka knows an IPv6 address, and ACLs that were made for it name it."""
+    """Format an IPv6 address as Java does, such as 0:0:0:0:0:0:0:1 for ::1. ACLs written for Kafka use this form."""
     address, percent, zone = host.partition("%")
     try:
         groups = IPv6Address(address).exploded.split(":")
@@ -330,9 +354,9 @@ def in_javas_words(host: str) -> str:
     return ":".join(f"{int(each, 16):x}" for each in groups) + percent + zone
 
 
-def effective(said: int) -> int:
-    """The operations that are allowed where all this is said."""
-    allowed, denied = said & LOW, said >> DENIED_FROM
+def effective(mask: int) -> int:
+    """Return the bit field of operations that a combined mask allows, including implied ones."""
+    allowed, denied = mask & LOW, mask >> DENIED_FROM
     if denied & ALL_BIT:
         return 0
     if allowed & ALL_BIT:
@@ -345,28 +369,31 @@ def effective(said: int) -> int:
 
 
 class Decisions:
-    """Of one broker. open: everybody may do everything to a resource of which no ACL speaks."""
+    """Decides authorization for one broker. `allow_if_no_acl` is allow.everyone.if.no.acl.found."""
 
-    UNNAMED = "\0"  # no resource has it in its name
+    UNNAMED = "\0"  # No resource name contains this character.
 
-    def __init__(self, acls: Acls, super_users: Iterable[str] = (), open: bool = False) -> None:
+    def __init__(self, acls: Acls, super_users: Iterable[str] = (), allow_if_no_acl: bool = False) -> None:
         self.acls = acls
         self._super_users = frozenset(super_users)
-        self._without_acls = EVERY_OPERATION if open else 0
+        self._default_operations = EVERY_OPERATION if allow_if_no_acl else 0
 
-    def rights(self, principal: str, host: str, kind: int, name: str) -> int:
-        """The operations that he may do there, as in `bits`."""
+    def rights(self, principal: str, host: str, resource_type: int, name: str) -> int:
+        """Return the bit field of operations that the principal may perform on the resource."""
         if principal in self._super_users:
             return EVERY_OPERATION
-        rights = self.acls.rights(principal, host, kind, name)
-        return self._without_acls if rights is None else rights
+        allowed = self.acls.rights(principal, host, resource_type, name)
+        return self._default_operations if allowed is None else allowed
 
-    def allows_on_any(self, principal: str, host: str, operation: int, kind: int) -> bool:
-        """May he do it to at least one resource of that kind, whether or not it exists?"""
-        if self.rights(principal, host, kind, self.UNNAMED) >> operation & 1:
+    def allows_on_any(self, principal: str, host: str, operation: int, resource_type: int) -> bool:
+        """Return whether the operation is allowed on at least one resource of this type, whether or not it exists."""
+        if self.rights(principal, host, resource_type, self.UNNAMED) >> operation & 1:
             return True
         return any(
-            self.rights(principal, host, kind, name if form == LITERAL else name + self.UNNAMED) >> operation
+            self.rights(
+                principal, host, resource_type, name if pattern_type == LITERAL else name + self.UNNAMED
+            )
+            >> operation
             & 1
-            for _, name, form in self.acls.patterns_for(principal, kind)
+            for _, name, pattern_type in self.acls.patterns_for(principal, resource_type)
         )

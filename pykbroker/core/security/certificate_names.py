@@ -1,8 +1,10 @@
-"""Who somebody is by his certificate: its subject as Java prints it, and ssl.principal.mapping.rules.
+"""Derives a principal name from a client certificate: its subject DN, mapped by ssl.principal.mapping.rules.
 
-Kafka takes the subject as RFC 2253 writes names: the last part first, `CN=alice,OU=People,O=Example`. ACLs are written for
-that text, so it has to be the same to the letter, also where Java goes its own ways: only nine kinds of parts have names,
-any other one is its number and its value in hexadecimal, `1.2.840.113549.1.9.1=#1605...` for an e-mail address.
+Kafka formats the subject as in RFC 2253, with the last RDN first: `CN=alice,OU=People,O=Example`. ACLs are written for
+that text, so we must reproduce it exactly, including Java's quirks. Only nine attribute types have names. Any other
+appears as its OID and a hexadecimal value, such as `1.2.840.113549.1.9.1=#1605...` for an e-mail address.
+
+Kafka counterparts: DefaultKafkaPrincipalBuilder and SslPrincipalMapper.
 """
 
 from __future__ import annotations
@@ -32,32 +34,32 @@ NAMES = {
 ESCAPED = ',=+<>#;"\\'
 BLANK = " \r"
 
-LONGEST = 4096  # bytes of a subject: most parts may have 64 letters
-VERSION = 0xA0  # the tag of a part that may be missing
+LONGEST = 4096  # Most attributes are limited to 64 characters.
+VERSION = 0xA0  # The DER tag of the optional version field.
 TEXTS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1C, 0x1E)
-"""Tags of values that are text. Java reads all of them as UTF-8."""
+"""The DER tags of string types. Java decodes all of them as UTF-8."""
 
 
 # --- the subject -------------------------------------------------------------------------------------------------
 
 
 def subject_of(certificate: bytes) -> str:
-    """The subject of a certificate in DER. Raises: ValueError for what OpenSSL takes, and nobody can read."""
+    """Return the subject of a DER certificate. Raise ValueError if it is too long or malformed, even if OpenSSL took it."""
     try:
         _, start, end = next(elements(certificate, 0, len(certificate)))
-        _, start, end = next(elements(certificate, start, end))  # what is signed
+        _, start, end = next(elements(certificate, start, end))  # The TBSCertificate.
         parts = [each for each in elements(certificate, start, end) if each[0] != VERSION]
-        _, start, end = parts[4]  # behind the number, the algorithm, the issuer and the dates
+        _, start, end = parts[4]  # After the serial number, algorithm, issuer and validity.
         if end - start > LONGEST:
             raise ValueError
-        rows = [row_of(certificate, *each[1:]) for each in elements(certificate, start, end)]
+        rdns = [row_of(certificate, *each[1:]) for each in elements(certificate, start, end)]
     except (ValueError, IndexError, StopIteration):
-        raise ValueError("the subject of its certificate is too long, or damaged") from None
-    return ",".join(reversed(rows))
+        raise ValueError("the subject of the client certificate is too long or malformed") from None
+    return ",".join(reversed(rdns))
 
 
 def row_of(data: bytes, start: int, end: int) -> str:
-    """One part of a name, which may have several values: `CN=alice+UID=7`."""
+    """Format one relative distinguished name, which may have several values: `CN=alice+UID=7`."""
     values = []
     for _, at, until in elements(data, start, end):
         (_, oid_start, oid_end), (tag, value_start, value_end) = elements(data, at, until)
@@ -82,44 +84,45 @@ def escaped(value: str) -> str:
 
 RULE = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))?\s*(?:,|$)")
 REFERENCE = re.compile(r"\\(.)|\$(?:([0-9]+)|\{([a-zA-Z][a-zA-Z0-9]*)\})|([\\$])", re.DOTALL)
-MOST_KNOWN = 1000  # subjects whose names are remembered
+MOST_KNOWN = 1000
 
 Mapping = Callable[[str], str | ValueError | None]
-"""Of a subject the name of the user; None: no rule speaks of it. ValueError: why that cannot be found out."""
+"""Maps a subject to a user name. It returns None if no rule matches, and a ValueError if matching fails."""
 
 
 def parse_rules(text: str) -> Mapping:
-    """ssl.principal.mapping.rules: `RULE:pattern/replacement/[LU]` or DEFAULT, separated by commas. The first whose pattern
-    fits the whole subject decides. Raises: ValueError with the fix.
+    """Compile ssl.principal.mapping.rules. Raise ValueError if a rule is invalid.
+
+    The rules are `RULE:pattern/replacement/[LU]` or DEFAULT, separated by commas. The first one whose pattern matches
+    the entire subject applies.
     """
     rules: list[Mapping] = []
     at, text = 0, text.strip()
     while at < len(text):
-        found = RULE.match(text, at)
-        if found is None:
+        match = RULE.match(text, at)
+        if match is None:
             raise ValueError(
-                f"{text[at:]!r} is neither DEFAULT nor RULE:pattern/replacement/, with L, U or nothing behind that"
+                f"{text[at:]!r} is neither DEFAULT nor RULE:pattern/replacement/ with an optional L or U after it"
             )
-        default, pattern, replacement, case = found.groups()
+        default, pattern, replacement, case = match.groups()
         if default:
             rules.append(str)
         elif pattern is not None:
-            rules.append(_rule(pattern, replacement, case))
-        at = found.end()
+            rules.append(_compile_rule(pattern, replacement, case))
+        at = match.end()
 
     @lru_cache(MOST_KNOWN)
     def name_of(subject: str) -> str | ValueError | None:
         try:
             return next((name for rule in rules if (name := rule(subject)) is not None), None)
-        except ValueError as error:  # remembered too, since it took long
+        except ValueError as error:  # Cache the failure too, because it was expensive.
             return error
 
     return name_of
 
 
-def _rule(pattern: str, replacement: str, case: str) -> Mapping:
-    """Raises: ValueError."""
-    from pykbroker.text.bounded_match import BoundedPattern  # few have rules
+def _compile_rule(pattern: str, replacement: str, case: str) -> Mapping:
+    from pykbroker.text.bounded_match import BoundedPattern  # Few brokers have rules.
     from pykbroker.text.java_patterns import parse
 
     try:
@@ -127,41 +130,45 @@ def _rule(pattern: str, replacement: str, case: str) -> Mapping:
         bounded = BoundedPattern(parsed)
     except ValueError as error:
         raise ValueError(f"the regular expression {pattern!r} cannot be used: {error}") from None
-    parts = _parts(replacement, parsed)
+    parts = _parse_replacement(replacement, parsed)
 
-    def put_in(subject: str, found: Found) -> str:
+    def substitute(subject: str, match: Found) -> str:
         return "".join(
-            part if isinstance(part, str) else subject[max(found[2 * part], 0) : max(found[2 * part + 1], 0)]
+            part if isinstance(part, str) else subject[max(match[2 * part], 0) : max(match[2 * part + 1], 0)]
             for part in parts
         )
 
     def name_of(subject: str) -> str | None:
-        name = bounded.replaced(subject, put_in)  # `.*` fits once more behind the end, in Java as here
+        name = bounded.replaced(
+            subject, substitute
+        )  # As in Java, `.*` also matches the empty string at the end.
         return name if name is None or not case else name.lower() if case == "L" else name.upper()
 
     return name_of
 
 
-def _parts(replacement: str, pattern: JavaPattern) -> list[str | int]:
-    """Texts, and numbers of groups. $12 is group 12, or group 1 and a 2 where there are fewer; $3 is itself where there are
-    two (which is Kafka's rule, and not Java's). Raises: ValueError for what would fail at each certificate.
+def _parse_replacement(replacement: str, pattern: JavaPattern) -> list[str | int]:
+    """Split a replacement into literals and group numbers. Raise ValueError if it would fail for every certificate.
+
+    $12 is group 12, or group 1 followed by "2" if there are fewer groups. With two groups, $3 is literal text, which is
+    Kafka's rule rather than Java's.
     """
     parts: list[str | int] = []
     end = 0
-    for found in REFERENCE.finditer(replacement):
-        literal, digits, name, strange = found.groups()
+    for match in REFERENCE.finditer(replacement):
+        literal, digits, name, stray = match.groups()
         number = pattern.names.get(name or "")
-        if strange or (name and number is None) or (digits and not pattern.groups and digits[0] != "0"):
+        if stray or (name and number is None) or (digits and not pattern.groups and digits[0] != "0"):
             raise ValueError(
-                f"{found[0]} in {replacement!r} refers to no group; write \\{found[0]} for the sign itself"
+                f"{match[0]} in {replacement!r} refers to no group; write \\{match[0]} for the literal text"
             )
-        parts.append(replacement[end : found.start()])
-        end = found.end()
+        parts.append(replacement[end : match.start()])
+        end = match.end()
         if digits:
             size = next(
                 (size for size in range(len(digits), 0, -1) if int(digits[:size]) <= pattern.groups), 0
             )
-            parts += [int(digits[:size]), digits[size:]] if size else [found[0]]
+            parts += [int(digits[:size]), digits[size:]] if size else [match[0]]
         else:
             parts.append(literal if number is None else number)
     return [*parts, replacement[end:]]

@@ -1,9 +1,11 @@
-"""The client's side of a login, as brokers and pykbroker's own commands log in at others.
+"""The client side of SASL PLAIN and SCRAM, used between brokers and by pykbroker's commands.
 
-client = ScramClient("SCRAM-SHA-256", "alice", "secret", nonce)
-message = client.first()
-while message is not None:
-    message = client.answer(... what came back ...)     # None: the login is complete, and the broker has proved itself
+Usage:
+
+    client = ScramClient("SCRAM-SHA-256", "alice", "secret", nonce)
+    message = client.initial_response()
+    while message is not None:
+        message = client.evaluate_challenge(send(message))  # None once authentication is complete
 """
 
 from __future__ import annotations
@@ -17,19 +19,22 @@ from typing import Protocol
 from pykbroker.core.security.scram import HASHES, salted_password
 from pykbroker.core.security.scram_limits import LEAST_ITERATIONS
 
-MOST_ITERATIONS = 1_000_000  # for which a broker may ask: more than a second of work
+MOST_ITERATIONS = 1_000_000  # The most that a server may demand. It takes more than a second.
 
 
 class Unproven(Exception):
-    """The other side is no broker that knows this user, or speaks no such mechanism."""
+    """The server did not prove that it knows the user's credential, or sent an invalid message."""
 
 
 class ClientLogin(Protocol):
     def first(self) -> bytes:
-        """The first message."""
+        """Return the first message."""
 
     def answer(self, data: bytes) -> bytes | None:
-        """The next message to what came back; None at the end. It may take some milliseconds. Raises: Unproven."""
+        """Return the reply to a server message, or None when authentication is complete.
+
+        This may take a few milliseconds. Raise `ServerVerificationError` if the message is invalid.
+        """
 
 
 class PlainClient:
@@ -44,12 +49,17 @@ class PlainClient:
 
 
 class ScramClient:
-    """See `server.security.scram` for the messages. nonce: printable, without a comma, never the same again."""
+    """A SCRAM client. server/security/scram.py shows the messages.
+
+    Args:
+        nonce: A printable string without commas, which must never be reused.
+        extensions: SCRAM extensions, such as tokenauth=true.
+        header: The GS2 header.
+    """
 
     def __init__(
         self, mechanism: str, user: str, password: str, nonce: str, extensions: str = "", header: str = "n,,"
     ) -> None:
-        """extensions: such as tokenauth=true. header: GS2's, to which the login is bound."""
         name = user.replace("=", "=3D").replace(",", "=2C")
         self._mechanism = mechanism
         self._hash = HASHES[mechanism]
@@ -57,7 +67,7 @@ class ScramClient:
         self._nonce = nonce
         self._header = header.encode()
         self._first = f"n={name},r={nonce}{',' if extensions else ''}{extensions}".encode()
-        self._expected: bytes | None = None  # the broker's last message
+        self._expected: bytes | None = None  # The expected server-final message.
 
     def first(self) -> bytes:
         return self._header + self._first
@@ -65,11 +75,13 @@ class ScramClient:
     def answer(self, data: bytes) -> bytes | None:
         if self._expected is not None:
             if not hmac.compare_digest(data, self._expected):
-                raise Unproven("the other side does not know this user's password")
+                raise Unproven(
+                    "invalid SCRAM server signature: the server does not know this user's password"
+                )
             return None
         nonce, salt, iterations = read_challenge(data)
         if not nonce.startswith(self._nonce) or len(nonce) == len(self._nonce):
-            raise Unproven("the answer is for another login")
+            raise Unproven("invalid SCRAM server nonce: it does not extend the client nonce")
         salted = salted_password(self._mechanism, self._password, salt, iterations)
         bare = b"c=" + b2a_base64(self._header, newline=False) + b",r=" + nonce.encode()
         signed = b",".join((self._first, data, bare))
@@ -82,7 +94,7 @@ class ScramClient:
 
 
 def read_challenge(data: bytes) -> tuple[str, bytes, int]:
-    """Nonce, salt and iterations. Raises: Unproven."""
+    """Parse the server-first message into nonce, salt and iteration count."""
     try:
         (r, nonce), (s, salt), (i, count), *_ = (
             part.partition("=")[::2] for part in data.decode().split(",")
@@ -93,4 +105,4 @@ def read_challenge(data: bytes) -> tuple[str, bytes, int]:
             return nonce, salt_bytes, iterations
     except (ValueError, Base64Error):
         pass
-    raise Unproven("the answer is no challenge of SCRAM")
+    raise Unproven("the server's response is not a valid SCRAM challenge")

@@ -1,6 +1,6 @@
-"""Tokens of identity providers (JWT, RFC 7519): their parts, and what they have to say to get somebody in.
+"""Parses JSON Web Tokens (RFC 7519) and validates their claims.
 
-Nothing here checks a signature: what is read here is believed only by whoever has done that.
+This module does not verify signatures. The caller must do that before it trusts any claim.
 """
 
 from __future__ import annotations
@@ -13,12 +13,17 @@ LATEST_MS = 2**53
 
 
 class InvalidToken(Exception):
-    """Says why, with nothing of the token."""
+    """A token is rejected. The message gives the reason and contains no part of the token."""
 
 
 class Rules(NamedTuple):
-    """What a token has to say. issuer, audiences: None: it may be any. skew_s: by which clocks may differ. scopes: all of
-    which it has to name."""
+    """The requirements for a token's claims.
+
+    Attributes:
+        issuer, audiences: The accepted values, or None to accept any.
+        skew_s: The allowed clock skew.
+        scopes: The scopes that the token must all have.
+    """
 
     issuer: str | None
     audiences: frozenset[str] | None
@@ -29,7 +34,7 @@ class Rules(NamedTuple):
 
 
 class Jwt(NamedTuple):
-    """A token in its parts. signed: the bytes that the signature is for."""
+    """A parsed token. `signed` is the input of the signature."""
 
     header: Mapping[str, Any]
     claims: Mapping[str, Any]
@@ -38,33 +43,32 @@ class Jwt(NamedTuple):
 
 
 class Admitted(NamedTuple):
-    """Who a token gets in, and until when."""
+    """The user that a valid token authenticates, and when it expires."""
 
     user: str
     expires_ms: int
 
 
 def parse_jwt(token: str) -> Jwt:
-    """Raises: InvalidToken."""
+    """Split and decode a token. Raise InvalidToken if it is malformed."""
     parts = token.split(".")
     if len(parts) != 3:
-        raise InvalidToken("the token is no JWT")
+        raise InvalidToken("the token is not a valid JWT")
     header, claims, signature = map(decoded, parts)
     return Jwt(parsed(header), parsed(claims), token.rpartition(".")[0].encode(), signature)
 
 
 def decoded(part: str) -> bytes:
-    """Of base64 as in URLs, without padding. Raises: InvalidToken."""
+    """Decode URL-safe base64 without padding."""
     from base64 import urlsafe_b64decode
 
     try:
         return urlsafe_b64decode(part + "=" * (-len(part) % 4))
     except ValueError:
-        raise InvalidToken("the token is no JWT") from None
+        raise InvalidToken("the token is not a valid JWT") from None
 
 
 def parsed(text: bytes) -> Mapping[str, Any]:
-    """Raises: InvalidToken."""
     import json
 
     try:
@@ -72,27 +76,27 @@ def parsed(text: bytes) -> Mapping[str, Any]:
     except (ValueError, RecursionError):
         value = None
     if not isinstance(value, dict):
-        raise InvalidToken("the token is no JWT")
+        raise InvalidToken("the token is not a valid JWT")
     return value
 
 
 def admitted(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Admitted:
-    """Raises: InvalidToken."""
+    """Return the token's user and expiry time. Raise InvalidToken if the claims violate the rules."""
     now_s = now_ms / 1000
     expires_s = moment(claims, "exp")
     if expires_s is None or moment(claims, "iat") is None:
-        raise InvalidToken("the token does not say when it was issued or expires")
+        raise InvalidToken("the token lacks the iat or exp claim")
     if now_s >= expires_s + rules.skew_s:
         raise InvalidToken("the token has expired")
     if any((moment(claims, name) or 0) > now_s + rules.skew_s for name in ("nbf", "iat")):
-        raise InvalidToken("the token does not hold yet")
+        raise InvalidToken("the token is not valid yet")
     if rules.issuer is not None and claims.get("iss") != rules.issuer:
-        raise InvalidToken("the token is of another issuer")
+        raise InvalidToken("the token has an unexpected issuer")
     if rules.audiences is not None and rules.audiences.isdisjoint(texts(claims, "aud")):
         raise InvalidToken("the token is for another audience")
     scopes = {scope for text in texts(claims, rules.scope_claim) for scope in text.split()}
     if not rules.scopes <= scopes:
-        raise InvalidToken("the token lacks a scope that is asked for here")
+        raise InvalidToken("the token lacks a required scope")
     user = claims.get(rules.user_claim)
     if not isinstance(user, str) or not user.strip():
         raise InvalidToken("the token names no user")
@@ -100,19 +104,19 @@ def admitted(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Admitted:
 
 
 def moment(claims: Mapping[str, Any], name: str) -> float | None:
-    """In seconds since 1970; None if it is not there. Raises: InvalidToken."""
+    """Return a time claim in Unix seconds, or None if it is absent."""
     value = claims.get(name)
     if value is None:
         return None
     if type(value) not in (int, float) or not 0 <= value <= LATEST_MS or not math.isfinite(value):
-        raise InvalidToken(f"the token's claim {name} is no time")
+        raise InvalidToken(f"the token's claim {name} is not a valid timestamp")
     return float(value)
 
 
 def texts(claims: Mapping[str, Any], name: str) -> list[str]:
-    """Of a claim that is one text or a list of them; empty if it is not there. Raises: InvalidToken."""
+    """Return a claim that is a string or a list of strings as a list, which is empty if the claim is absent."""
     value = claims.get(name, [])
-    found = [value] if isinstance(value, str) else value
-    if not isinstance(found, list) or not all(isinstance(each, str) for each in found):
-        raise InvalidToken(f"the token's claim {name} is no text")
-    return found
+    values = [value] if isinstance(value, str) else value
+    if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
+        raise InvalidToken(f"the token's claim {name} is not a string or a list of strings")
+    return values

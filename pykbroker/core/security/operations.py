@@ -1,4 +1,4 @@
-"""What may be done to what: operations and kinds of resources, with Kafka's codes."""
+"""ACL operations and resource types with Kafka's codes, and the permissions that requests require."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 
 class Kind(IntEnum):
-    """Of resources (org.apache.kafka.common.resource.ResourceType)."""
+    """Kafka counterpart: org.apache.kafka.common.resource.ResourceType."""
 
     TOPIC = 2
     GROUP = 3
@@ -19,7 +19,7 @@ class Kind(IntEnum):
 
 
 class AclOperation(IntEnum):
-    """org.apache.kafka.common.acl.AclOperation."""
+    """Kafka counterpart: org.apache.kafka.common.acl.AclOperation."""
 
     READ = 3
     WRITE = 4
@@ -35,20 +35,21 @@ class AclOperation(IntEnum):
     DESCRIBE_TOKENS = 14
     TWO_PHASE_COMMIT = 15
 
-    def on(self, kind: Kind, **details: Any) -> Need:
-        """This, to each resource of that kind. details: as in Need."""
-        return Need(self, kind, **details)
+    def on(self, resource_type: Kind, **details: Any) -> Need:
+        """Require this operation on each resource of the type. `details` are further fields of `RequiredPermission`."""
+        return Need(self, resource_type, **details)
 
 
 class Need(NamedTuple):
-    """What a client must be allowed to do.
+    """A permission that a request requires.
 
-    when: tells of each resource (context, request, name) whether this is asked for; None: always.
-    or_cluster: an operation on the cluster that does as well, for all of them together.
-    or_any: an operation that does as well if it is allowed on any resource of that kind.
-    told_as: the kind of resource that is said to be refused, if it is another one.
-    shown: the answer may hold others than the request names; those that are not allowed are left out.
-    together: if one of them is refused, nothing is done for the others either (OPERATION_NOT_ATTEMPTED).
+    Attributes:
+        when: A predicate of (context, request, resource name) that limits the check to some resources.
+        or_cluster: An operation on the cluster that suffices instead, for all resources.
+        or_any: An operation that suffices instead if it is allowed on any resource of that type.
+        reported_as: The resource type whose authorization error is returned, if it is not `resource_type`.
+        filters_response: The response may list resources that the request did not name. Unauthorized ones are omitted.
+        all_or_nothing: If one resource is denied, the others fail with OPERATION_NOT_ATTEMPTED.
     """
 
     operation: AclOperation
@@ -95,9 +96,9 @@ MEANT = {
     Kind.DELEGATION_TOKEN: (AclOperation.DESCRIBE,),
     Kind.USER: (AclOperation.CREATE_TOKENS, AclOperation.DESCRIBE_TOKENS),
 }
-"""What can be done to each kind, as in Kafka's AclEntry. Brokers store other rights too, and never ask for them."""
+"""The operations that apply to each resource type, as in Kafka's AclEntry. ACLs for others are stored but never checked."""
 
 
 def bits(*operations: int) -> int:
-    """The bit field of KIP-430: bit n is AclOperation n."""
+    """Return the bit field of KIP-430, in which bit n stands for AclOperation n."""
     return sum(1 << operation for operation in operations)

@@ -1,4 +1,4 @@
-"""Who somebody is, as ACLs, quotas and log lines name him: `User:alice`."""
+"""The identity of a client in ACLs, quotas and log lines, such as `User:alice`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,12 @@ from typing import NamedTuple
 
 
 class Principal(NamedTuple):
-    """kind: Kafka knows only `User`; another one may stand in ACLs. by_token: the login was by a delegation token."""
+    """An authenticated identity. Kafka counterpart: KafkaPrincipal.
+
+    Attributes:
+        principal_type: Always `User` in Kafka, although ACLs may name other types.
+        token_authenticated: Whether the client authenticated with a delegation token.
+    """
 
     kind: str
     name: str
@@ -17,4 +22,4 @@ class Principal(NamedTuple):
 
 
 ANONYMOUS = Principal("User", "ANONYMOUS")
-"""Whoever came in without a login, by PLAINTEXT, or by TLS without a certificate."""
+"""The principal of a client that used neither SASL nor a TLS client certificate."""

@@ -1,14 +1,14 @@
-"""On whom quotas are set, and which: what DescribeClientQuotas and AlterClientQuotas speak of (KIP-546).
+"""Quota entities and their validation, for DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
-An entity is a user, a client id, a user together with a client id, or an address. A null name stands for all that have no
-quota of their own. What is set on an entity stands in its znode, beside a user's logins:
+An entity is a user, a client ID, a user with a client ID, or an IP address. A null name is the default for all that
+have no quota of their own. An entity's quotas are stored in its config znode, along with a user's SCRAM credentials:
 
     user alice                              users/alice
     user alice, client-id "app one"         users/alice/clients/app%20one
     client-id null                          clients/<default>
     ip 10.0.0.7                             ips/10.0.0.7
 
-Kafka counterparts: ClientQuotaControlManager, ClientQuotasImage, ZkAdminManager.
+Kafka counterparts: ClientQuotaControlManager, ClientQuotasImage and ZkAdminManager.
 """
 
 from __future__ import annotations
@@ -33,27 +33,27 @@ MUTATION = "controller_mutation_rate"
 CONNECTION = "connection_creation_rate"
 
 MOST = {PRODUCE: (1 << 63) - 1, FETCH: (1 << 63) - 1, CONNECTION: (1 << 31) - 1}
-"""Quotas that are whole numbers, and the greatest that Kafka can read."""
+"""The quotas that are integers, each with the largest value that Kafka can read."""
 OF_CLIENTS = (PRODUCE, FETCH, REQUEST, MUTATION)
 OF_ADDRESSES = (CONNECTION,)
 
 ALMOST_WHOLE = 1e-6
 
-EXACT, DEFAULT, ANY = range(3)  # how a filter matches a name
+EXACT, DEFAULT, ANY = range(3)  # The match types of a filter.
 
 Entity = Mapping[str, str | None]
-"""Name by type; None: the default of that type."""
+"""Names by entity type. None is the default entity of that type."""
 
 
 class Change(NamedTuple):
-    """value: None removes the quota."""
+    """A change to one quota. A `value` of None removes it."""
 
     key: str
     value: float | None
 
 
 class Component(NamedTuple):
-    """Of a filter. match: EXACT, DEFAULT or ANY."""
+    """One component of a quota filter. `match` is EXACT, DEFAULT or ANY."""
 
     type: str
     match: int
@@ -61,49 +61,49 @@ class Component(NamedTuple):
 
 
 def path_of(entity: Entity) -> str:
-    """Where its quotas stand below /config. Raises: INVALID_REQUEST, if there can be no such entity."""
-    for kind, name in entity.items():
-        if kind not in TYPES:
-            raise _invalid(f"There are no quotas of the entity type {kind}; give one of {', '.join(TYPES)}.")
+    """Return the entity's path below /config. Raise ApiError with INVALID_REQUEST if the entity is invalid."""
+    for entity_type, name in entity.items():
+        if entity_type not in TYPES:
+            raise _invalid(f"Unsupported quota entity type {entity_type}; use one of {', '.join(TYPES)}.")
         if name == "":
-            raise _invalid(f"The name of the {kind} is empty; give null for the default.")
+            raise _invalid(f"The {entity_type} name is empty; use null for the default.")
     if IP in entity:
         if len(entity) > 1:
-            raise _invalid("An address has quotas of its own, and none together with a user or a client id.")
+            raise _invalid("An IP quota cannot be combined with a user or a client ID.")
         address = entity[IP]
         if address is not None and not is_address(address):
-            raise _invalid(f"{address} is no IP address.")
-        return f"ips/{_element(address)}"
+            raise _invalid(f"{address} is not a valid IP address.")
+        return f"ips/{_encode_name(address)}"
     if USER in entity:
-        user = f"users/{_element(entity[USER])}"
-        return f"{user}/clients/{_element(entity[CLIENT_ID])}" if CLIENT_ID in entity else user
+        user = f"users/{_encode_name(entity[USER])}"
+        return f"{user}/clients/{_encode_name(entity[CLIENT_ID])}" if CLIENT_ID in entity else user
     if CLIENT_ID in entity:
-        return f"clients/{_element(entity[CLIENT_ID])}"
-    raise _invalid("A quota needs an entity: a user, a client id, both, or an address.")
+        return f"clients/{_encode_name(entity[CLIENT_ID])}"
+    raise _invalid("A quota needs an entity: a user, a client ID, both, or an IP address.")
 
 
 def entity_at(path: str) -> dict[str, str | None] | None:
-    """The entity whose quotas stand there; None if it is something else, or nobody can have written it so."""
+    """Return the entity at a path below /config, or None if it is not a valid path of a quota entity."""
     try:
         match path.split("/"):
             case ["users", user]:
-                return {USER: _name(user)}
+                return {USER: _decode_name(user)}
             case ["users", user, "clients", client]:
-                return {USER: _name(user), CLIENT_ID: _name(client)}
+                return {USER: _decode_name(user), CLIENT_ID: _decode_name(client)}
             case ["clients", client]:
-                return {CLIENT_ID: _name(client)}
+                return {CLIENT_ID: _decode_name(client)}
             case ["ips", address]:
-                return {IP: _name(address)}
+                return {IP: _decode_name(address)}
     except ValueError:
         pass
     return None
 
 
-def _element(name: str | None) -> str:
+def _encode_name(name: str | None) -> str:
     return DEFAULT_ENTITY if name is None else sanitize(name)
 
 
-def _name(element: str) -> str | None:
+def _decode_name(element: str) -> str | None:
     return None if element == DEFAULT_ENTITY else desanitize(element)
 
 
@@ -116,97 +116,98 @@ def is_address(text: str) -> bool:
 
 
 def quotas_in(config: Mapping[str, str]) -> dict[str, float]:
-    """The quotas among what is set on an entity. One that cannot be read is left out."""
-    found = {}
+    """Return the quotas in an entity's config, skipping values that are not numbers."""
+    quotas = {}
     for key in (*OF_CLIENTS, *OF_ADDRESSES):
         text = config.get(key)
         if text is not None:
             try:
-                found[key] = float(text)
+                quotas[key] = float(text)
             except ValueError:
                 continue
-    return found
+    return quotas
 
 
 def changed(config: Mapping[str, str], is_of_address: bool, changes: Iterable[Change]) -> dict[str, str]:
-    """All that is set on an entity, after the changes. Raises: INVALID_REQUEST."""
+    """Return the entity's config with the changes applied. Raise ApiError with INVALID_REQUEST if one is invalid."""
     after = dict(config)
-    named: set[str] = set()
+    seen: set[str] = set()
     for key, value in changes:
-        if key in named:
-            raise _invalid(f"The quota {key} stands there twice.")
-        named.add(key)
+        if key in seen:
+            raise _invalid(f"The quota {key} is listed twice.")
+        seen.add(key)
         if value is None:
-            if key in OF_CLIENTS or key in OF_ADDRESSES:  # a user's logins stand there too
+            if key in OF_CLIENTS or key in OF_ADDRESSES:  # Do not remove a user's SCRAM credentials.
                 after.pop(key, None)
         else:
-            after[key] = _text(key, value, OF_ADDRESSES if is_of_address else OF_CLIENTS)
+            after[key] = _format_quota(key, value, OF_ADDRESSES if is_of_address else OF_CLIENTS)
     return after
 
 
-def _text(key: str, value: float, known: Sequence[str]) -> str:
-    if key not in known:
-        raise _invalid(f"There is no quota {key} for this entity; give one of {', '.join(known)}.")
+def _format_quota(key: str, value: float, valid_keys: Sequence[str]) -> str:
+    if key not in valid_keys:
+        raise _invalid(f"The quota {key} is not valid for this entity; use one of {', '.join(valid_keys)}.")
     if not math.isfinite(value) or value <= 0:
-        raise _invalid(f"The quota {key} has to be a number above 0, and is {value}.")
-    most = MOST.get(key)
-    if most is None:
+        raise _invalid(f"The quota {key} must be a number above 0, but is {value}.")
+    maximum = MOST.get(key)
+    if maximum is None:
         return repr(value)
-    if value > float(most):  # no float is the largest long itself
-        raise _invalid(f"The quota {key} is at most {most}, and is {value}.")
+    if value > float(maximum):  # The largest int64 has no exact float.
+        raise _invalid(f"The quota {key} must be at most {maximum}, but is {value}.")
     if value % 1 > ALMOST_WHOLE:
-        raise _invalid(f"The quota {key} has to be a whole number, and is {value}.")
-    return str(min(int(value), most))
+        raise _invalid(f"The quota {key} must be a whole number, but is {value}.")
+    return str(min(int(value), maximum))
 
 
 def check_filter(components: Sequence[Component]) -> None:
-    """Raises: INVALID_REQUEST, UNSUPPORTED_VERSION for a type that Kafka may have one day."""
+    """Validate a filter. Raise ApiError with INVALID_REQUEST, or UNSUPPORTED_VERSION for an unknown entity type."""
     types: set[str] = set()
-    for kind, match, name in components:
-        if not kind:
+    for entity_type, match, name in components:
+        if not entity_type:
             raise _invalid("The filter has a component without an entity type.")
-        if kind not in TYPES:
+        if entity_type not in TYPES:
             raise ApiError(
                 ErrorCode.UNSUPPORTED_VERSION,
-                f"There are no quotas of the entity type {kind}; give one of {', '.join(TYPES)}.",
+                f"Unsupported quota entity type {entity_type}; use one of {', '.join(TYPES)}.",
             )
-        if kind in types:
-            raise _invalid(f"The filter has the entity type {kind} twice.")
-        types.add(kind)
+        if entity_type in types:
+            raise _invalid(f"The filter has the entity type {entity_type} twice.")
+        types.add(entity_type)
         if match not in (EXACT, DEFAULT, ANY):
-            raise _invalid(f"There is no match type {match}.")
+            raise _invalid(f"Unknown match type {match}.")
         if match == EXACT and name is None:
             raise _invalid("An exact match needs a name; match the default instead.")
         if match != EXACT and name is not None:
-            raise _invalid("Only an exact match has a name.")
+            raise _invalid("Only an exact match may have a name.")
     if IP in types and len(types) > 1:
-        raise _invalid("An address has no quotas together with a user or a client id.")
+        raise _invalid("An IP filter cannot be combined with a user or a client ID.")
 
 
 def matching(
     configs: Mapping[str, Mapping[str, str]], components: Sequence[Component], strict: bool
 ) -> Iterator[tuple[Entity, dict[str, float]]]:
-    """The entities that have quotas and match all components, with their quotas. configs: by path below /config.
+    """Yield each entity that has quotas and matches all components, with its quotas.
 
-    strict: they have no further type.
+    `configs` is keyed by path below /config. With `strict`, an entity must have no other types than the components.
     """
     for path, config in configs.items():
         entity = entity_at(path)
         if entity is None or (strict and len(entity) != len(components)):
             continue
         if all(
-            kind in entity and match in (ANY, _match(entity[kind], name)) for kind, match, name in components
+            entity_type in entity and match in (ANY, _match_type(entity[entity_type], name))
+            for entity_type, match, name in components
         ):
             quotas = quotas_in(config)
             if quotas:
                 yield entity, quotas
 
 
-def _match(found: str | None, wanted: str | None) -> int | None:
-    """The kind of match, besides ANY, by which the filter finds it."""
-    if found is None:
+def _match_type(name: str | None, filter_name: str | None) -> int | None:
+    """Return the match type, other than ANY, with which a filter for `filter_name` selects this name."""
+    if name is None:
         return DEFAULT
-    return EXACT if found == wanted else None
+    return EXACT if name == filter_name else None
 
 
 def _invalid(message: str) -> ApiError:

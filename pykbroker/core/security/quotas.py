@@ -1,19 +1,19 @@
-"""How much clients may use, and how long one that has used more has to wait.
+"""Resolves which quota applies to a client, and computes the throttle time of a client that exceeds it.
 
-Theory of operation. Of each kind of quota one applies to a client, the most specific that is set (`quota_of`). It bounds the
-use of all who share it: what is set on a user bounds his client ids together, what is set on a client id bounds it whoever
-uses it, and what is set for defaults bounds each on its own.
+For each quota type, the most specific quota that is set applies (`resolve_quota`). It limits all clients that share it.
+A user quota covers all client IDs of the user together, a client ID quota covers all its users together, and a default
+quota applies to each user or client ID separately.
 
-A rate is taken over the last windows: `count` of them, and the time of those that a new client has not lived yet counts as
-time without use. Who is above his quota waits until the same use, over the longer time, is within it:
+A rate is measured over the last quota.window.num windows. Windows before a new client's first request count as idle. A
+client above its quota is throttled until the same usage, spread over the longer time, is within the quota:
 
-    wait = use / quota - time of the windows
+    throttle time = usage / quota - duration of the windows
 
-Changes of topics are many at once, and then none for days. So they are paid from a purse instead, which fills at the rate
-of the quota, and holds what the windows together would allow. While there is anything in it a request may overdraw it, and
-nobody may change anything more until that is paid back (KIP-599).
+Topic changes come in bursts, so their quota uses a token bucket instead (KIP-599). It refills at the quota's rate and
+holds what all windows together allow. A request may overdraw a bucket that is not in debt, and further mutations are
+throttled until the debt is repaid.
 
-Kafka counterparts: ClientQuotaManager, Rate and SampledStat, QuotaUtils, ControllerMutationQuotaManager and TokenBucket.
+Kafka counterparts: ClientQuotaManager, Rate, SampledStat, QuotaUtils, ControllerMutationQuotaManager and TokenBucket.
 """
 
 from __future__ import annotations
@@ -24,48 +24,48 @@ from typing import NamedTuple
 
 
 class Scope(Enum):
-    """What stands in an entity instead of a name."""
+    """A placeholder for a name in a quota entity."""
 
-    DEFAULT = "default"  # all names that have no quota of their own
-    ALL = "all"  # the quota does not look at that name
+    DEFAULT = "default"  # Every name that has no quota of its own.
+    ALL = "all"  # The quota does not depend on this name.
 
 
 Name = str | Scope
 Whom = tuple[Name, Name]
-"""User and client id."""
+"""A user and a client ID."""
 
 DEFAULT, ALL = Scope.DEFAULT, Scope.ALL
 LONGEST_WAIT_MS = (1 << 31) - 1
 
 
 class Found(NamedTuple):
-    """The quota that applies to a client. sharers: who use it together."""
+    """The quota that applies to a client. All clients with the same `usage_key` share it."""
 
     limit: float
     sharers: Whom
 
 
 def quota_of(quotas: Mapping[Whom, float], user: str, client_id: str) -> Found | None:
-    """quotas: of one kind."""
-    each, alone, by_client = (user, client_id), (user, ALL), (ALL, client_id)
-    for entity, sharers in (
-        (each, each),
-        ((user, DEFAULT), each),
-        (alone, alone),
-        ((DEFAULT, client_id), each),
-        ((DEFAULT, DEFAULT), each),
-        ((DEFAULT, ALL), alone),
+    """Return the most specific of `quotas`, which are of one type, that applies to the client."""
+    both, by_user, by_client = (user, client_id), (user, ALL), (ALL, client_id)
+    for entity, usage_key in (
+        (both, both),
+        ((user, DEFAULT), both),
+        (by_user, by_user),
+        ((DEFAULT, client_id), both),
+        ((DEFAULT, DEFAULT), both),
+        ((DEFAULT, ALL), by_user),
         (by_client, by_client),
         ((ALL, DEFAULT), by_client),
     ):
         limit = quotas.get(entity)
         if limit is not None:
-            return Found(limit, sharers)
+            return Found(limit, usage_key)
     return None
 
 
 class Windows(NamedTuple):
-    """quota.window.num, and quota.window.size.seconds in milliseconds."""
+    """The sampling windows: quota.window.num, and quota.window.size.seconds in milliseconds."""
 
     number: int
     length_ms: int
@@ -76,17 +76,17 @@ class Windows(NamedTuple):
 
 
 class Rate:
-    """What was used in the last windows, and by whom is not its business. Times are monotonic milliseconds."""
+    """The usage in the most recent windows. Times are monotonic milliseconds."""
 
     __slots__ = ("__weakref__", "_samples", "_used", "_windows")
 
     def __init__(self, windows: Windows) -> None:
         self._windows = windows
-        self._samples: list[tuple[int, int, float]] = []  # begin, last use, and how much; the latest last
-        self._used = 0.0  # in all of them
+        self._samples: list[tuple[int, int, float]] = []  # (start, last use, amount), oldest first.
+        self._used = 0.0  # The sum of all samples.
 
     def record(self, amount: float, now_ms: int) -> float:
-        """What was used in all windows, of which some may be too old to count: never less than what does."""
+        """Record usage, and return an upper bound for the total, which may include expired windows."""
         samples = self._samples
         self._used += amount
         if samples:
@@ -99,48 +99,52 @@ class Rate:
         samples.append((now_ms, now_ms, amount))
         return self._used
 
-    def wait_ms(self, limit: float, now_ms: int, more: float = 0.0) -> int:
-        """Until what was used, and `more`, is within this limit of units a second.
+    def wait_ms(self, limit: float, now_ms: int, extra: float = 0.0) -> int:
+        """Return the throttle time until the usage plus `extra` is within `limit` units per second.
 
-        0: it is, or nothing was used. So whoever wants more at once than the windows allow gets it after a rest.
+        It is 0 if there is no recent usage, so a request larger than the windows allow succeeds after an idle period.
         """
         samples, (number, length_ms) = self._samples, self._windows
         oldest_ms = now_ms - number * length_ms
         while samples and samples[0][1] <= oldest_ms:
             self._used -= samples.pop(0)[2]
         if not samples:
-            self._used = 0.0  # whatever was rounded away
+            self._used = 0.0  # Discard rounding errors.
             return 0
         elapsed_ms = now_ms - samples[0][0]
         elapsed_ms += max(0, number - 1 - elapsed_ms // length_ms) * length_ms
-        over_ms = 1000 * (self._used + more) / limit - max(1, elapsed_ms)
+        over_ms = 1000 * (self._used + extra) / limit - max(1, elapsed_ms)
         return rounded(over_ms) if over_ms > 0 else 0
 
 
 class Purse:
-    """What may be spent at once. Times are monotonic milliseconds."""
+    """Limits a rate while allowing bursts up to the bucket's capacity. Times are monotonic milliseconds."""
 
-    __slots__ = ("__weakref__", "_at_ms", "_has", "_windows")
+    __slots__ = ("__weakref__", "_tokens", "_updated_ms", "_windows")
 
     def __init__(self, windows: Windows) -> None:
         self._windows = windows
-        self._has: float | None = None  # None: as much as there is room for
-        self._at_ms = 0
+        self._tokens: float | None = None  # None means full.
+        self._updated_ms = 0
 
     def spend(self, amount: float, limit: float, now_ms: int) -> None:
-        """Whether or not it is there. limit: what comes in a second."""
-        self._has = self._filled(limit, now_ms) - amount
-        self._at_ms = now_ms
+        """Take tokens, going into debt if necessary. `limit` is the refill rate per second."""
+        self._tokens = self._available(limit, now_ms) - amount
+        self._updated_ms = now_ms
 
     def wait_ms(self, limit: float, now_ms: int) -> int:
-        """Until nothing is owed."""
-        return rounded(-1000 * self._filled(limit, now_ms) / limit)
+        """Return the throttle time until the debt is repaid."""
+        return rounded(-1000 * self._available(limit, now_ms) / limit)
 
-    def _filled(self, limit: float, now_ms: int) -> float:
-        room = limit * self._windows.total_ms / 1000
-        return room if self._has is None else min(room, self._has + limit * (now_ms - self._at_ms) / 1000)
+    def _available(self, limit: float, now_ms: int) -> float:
+        capacity = limit * self._windows.total_ms / 1000
+        return (
+            capacity
+            if self._tokens is None
+            else min(capacity, self._tokens + limit * (now_ms - self._updated_ms) / 1000)
+        )
 
 
 def rounded(wait_ms: float) -> int:
-    """As an answer can tell it: nothing only if there is nothing to wait for."""
+    """Round a throttle time to the int32 of a response. A positive time never rounds to 0."""
     return min(max(1, round(wait_ms)), LONGEST_WAIT_MS) if wait_ms > 0 else 0

@@ -1,10 +1,12 @@
-"""What a broker keeps of a password for SCRAM (RFC 5802), and how it stands in /config/users as Kafka writes it.
+"""SCRAM credentials (RFC 5802), and Kafka's format for them in /config/users.
 
-    salted = PBKDF2(password, salt, iterations)                        takes milliseconds: on the side of the one who logs in
-    stored key = H(HMAC(salted, "Client Key"))                         tells a right proof from a wrong one
-    server key = HMAC(salted, "Server Key")                            proves to the client that this broker knows him
+    salted password = PBKDF2(password, salt, iterations)     takes milliseconds, and is computed by the client
+    stored key = H(HMAC(salted password, "Client Key"))      verifies the client's proof
+    server key = HMAC(salted password, "Server Key")         proves to the client that the broker has its credential
 
-Nobody can log in by what is kept, unless he finds the password by trying.
+A stored credential is not enough to authenticate, short of guessing the password.
+
+Kafka counterparts: ScramFormatter and ScramCredentialUtils.
 """
 
 from __future__ import annotations
@@ -18,13 +20,13 @@ from typing import NamedTuple
 from pykbroker.core.security.scram_limits import LEAST_ITERATIONS
 
 HASHES = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
-"""Mechanism -> hash function."""
+"""The hash function of each mechanism."""
 
 SALT_LETTERS = "0123456789abcdefghijklmnopqrstuvwxyz"
 
 
 class ScramCredential(NamedTuple):
-    """What is kept of one password for one mechanism."""
+    """What the broker stores for one password and mechanism."""
 
     salt: bytes
     stored_key: bytes
@@ -36,12 +38,12 @@ class ScramCredential(NamedTuple):
 
 
 def salted_password(mechanism: str, password: str, salt: bytes, iterations: int) -> bytes:
-    """Takes some milliseconds."""
+    """Derive the salted password, which takes a few milliseconds."""
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 
 def credential_of(mechanism: str, salted: bytes, salt: bytes, iterations: int) -> ScramCredential:
-    """salted: the `salted_password`."""
+    """Derive a credential from a salted password."""
     name = HASHES[mechanism]
     client_key = hmac.digest(salted, b"Client Key", name)
     server_key = hmac.digest(salted, b"Server Key", name)
@@ -51,20 +53,21 @@ def credential_of(mechanism: str, salted: bytes, salt: bytes, iterations: int) -
 def credential_of_password(
     mechanism: str, password: str, salt: bytes, iterations: int = LEAST_ITERATIONS
 ) -> ScramCredential:
-    """Takes some milliseconds."""
+    """Derive a credential from a password, which takes a few milliseconds."""
     salted = salted_password(mechanism, password, salt, iterations)
     return credential_of(mechanism, salted, salt, iterations)
 
 
 def stored_credential(password: str, mechanism: str, salt: bytes, iterations: int = LEAST_ITERATIONS) -> str:
-    """What stands in /config/users behind the mechanism's name. Takes some milliseconds."""
+    """Derive a credential and format it for /config/users, which takes a few milliseconds."""
     return format_credential(credential_of_password(mechanism, password, salt, iterations))
 
 
 def salt_of(random: bytes) -> bytes:
-    """A salt of 26 letters and digits, as Kafka's tools make them: no user is told from another one by his salt's form.
+    """Turn at least 17 random bytes into a salt of 26 letters and digits.
 
-    random: 17 bytes or more."""
+    Kafka's tools use the same form, so a salt reveals nothing about its user.
+    """
     number = int.from_bytes(random, "big")
     letters = []
     for _ in range(26):
@@ -79,7 +82,7 @@ def format_credential(credential: ScramCredential) -> str:
 
 
 def parse_credential(text: str) -> ScramCredential:
-    """Raises: ValueError, which tells nothing of the text."""
+    """Parse a stored credential. Raise ValueError, with a message that reveals none of the text, if it is invalid."""
     parts = dict(part.partition("=")[::2] for part in text.split(","))
     try:
         salt, stored_key, server_key = (
@@ -87,7 +90,7 @@ def parse_credential(text: str) -> ScramCredential:
         )
         iterations = int(parts["iterations"])
     except (KeyError, ValueError, Base64Error):
-        raise ValueError("it is no SCRAM credential") from None
+        raise ValueError("not a valid SCRAM credential") from None
     if not salt or not stored_key or not server_key or iterations < 1:
-        raise ValueError("it is no SCRAM credential")
+        raise ValueError("not a valid SCRAM credential")
     return ScramCredential(salt, stored_key, server_key, iterations)

@@ -1,8 +1,8 @@
-"""The names and limits of SCRAM, for those who need nothing else of it."""
+"""The names and limits of SCRAM mechanisms, for modules that need no cryptography."""
 
 from __future__ import annotations
 
 MECHANISM_IDS = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
-"""As requests name them."""
+"""The mechanisms by their number in the Kafka protocol."""
 
 LEAST_ITERATIONS, MOST_ITERATIONS = 4096, 16384

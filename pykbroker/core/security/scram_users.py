@@ -1,4 +1,4 @@
-"""Setting, removing and listing the SCRAM credentials of users, decided on what stands in /config/users (KIP-554)."""
+"""Sets, deletes and lists the SCRAM credentials in user configs (KIP-554). Kafka counterpart: ScramControlManager."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ KEY_BYTES = {"SCRAM-SHA-256": 32, "SCRAM-SHA-512": 64}
 
 
 class ScramChange(NamedTuple):
-    """Of one mechanism of a user. credential: as it is stored; None: it is removed."""
+    """A change to one mechanism of a user. `credential` is in the stored format, or None to delete it."""
 
     mechanism: str
     credential: str | None
 
 
 def mechanism_of(number: int) -> str:
-    """Raises: ApiError."""
+    """Return the mechanism with this number, or raise ApiError with UNSUPPORTED_SASL_MECHANISM."""
     if number not in MECHANISM_IDS:
         known = ", ".join(f"{each} ({name})" for each, name in MECHANISM_IDS.items())
         raise ApiError(
-            ErrorCode.UNSUPPORTED_SASL_MECHANISM, f"Mechanism {number} is not known; give one of {known}."
+            ErrorCode.UNSUPPORTED_SASL_MECHANISM, f"Unknown SCRAM mechanism {number}; use one of {known}."
         )
     return MECHANISM_IDS[number]
 
@@ -43,7 +43,9 @@ def insertion(
     """
     mechanism = mechanism_of(number)
     if not LEAST_ITERATIONS <= iterations <= MOST_ITERATIONS:
-        raise unacceptable(f"{LEAST_ITERATIONS} to {MOST_ITERATIONS} iterations are allowed.")
+        raise unacceptable(
+            f"The iteration count must be {LEAST_ITERATIONS} to {MOST_ITERATIONS}, but is {iterations}."
+        )
     if not salt or not salted or (checks_length and len(salted) != KEY_BYTES[mechanism]):
         raise unacceptable(
             f"{mechanism} needs a salt, and a salted password of {KEY_BYTES[mechanism]} bytes."
@@ -56,7 +58,7 @@ def unacceptable(message: str) -> ApiError:
 
 
 def changed(stored: Mapping[str, str], changes: Sequence[ScramChange]) -> Mapping[str, str]:
-    """The settings of a user with these changes. Raises: ApiError, and then none of them is made."""
+    """Return the user's config with all changes applied. Raise ApiError if a credential to delete does not exist."""
     after = dict(stored)
     for mechanism, credential in changes:
         if credential is not None:
@@ -67,19 +69,19 @@ def changed(stored: Mapping[str, str], changes: Sequence[ScramChange]) -> Mappin
 
 
 def iterations_of(config: Mapping[str, str]) -> dict[str, int]:
-    """Mechanism -> iterations, of the credentials among a user's settings."""
-    found = {}
+    """Return the iteration count of each valid credential in a user's config, by mechanism."""
+    iterations = {}
     for mechanism in HASHES:
         if mechanism in config:
             try:
-                found[mechanism] = parse_credential(config[mechanism]).iterations
+                iterations[mechanism] = parse_credential(config[mechanism]).iterations
             except ValueError:
-                continue  # nobody can log in by it
-    return found
+                continue  # An invalid credential cannot authenticate.
+    return iterations
 
 
 def users_with_credentials(configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
-    """configs: of the image."""
+    """Yield the names of users that have a credential in the metadata image's entity configs."""
     for entity, config in configs.items():
         if entity.startswith(USERS) and "/" not in entity[len(USERS) :] and iterations_of(config):
             yield desanitize(entity[len(USERS) :])

@@ -1,15 +1,16 @@
-"""Delegation tokens (KIP-48): short-lived logins that a user makes for his jobs, so that none of them has his password.
+"""Delegation tokens (KIP-48): short-lived credentials that a user creates for jobs, so that they need no password.
 
-A token has an id, and a secret that follows from the id and from a key that all brokers share. So the secret stands nowhere:
-what is kept in the znodes says only whose token it is, and until when it holds.
+A token's secret is the HMAC of its ID under a key that all brokers share, so it is never stored. The token's znode
+holds only its principals and times:
 
-    issued                        expires                      ends
-      |-------- holds ------------->|                            |
-                                    | each renewal moves this, to the end at most
+    issued_ms                   expires_ms                       max_ms
+      |--------- valid ------------>|------------------------------>|
+                                      a renewal moves expires_ms, at most to max_ms
 
-Who holds id and secret logs in by SCRAM, with these as name and password, and is the owner then. Nothing here knows a clock.
+A client authenticates as the owner through SCRAM, with the ID as user name and the secret as password. The current time
+is always passed in.
 
-Kafka counterparts: DelegationTokenManagerZk, DelegationTokenControlManager, TokenInformation.
+Kafka counterparts: DelegationTokenManagerZk, DelegationTokenControlManager and TokenInformation.
 """
 
 from __future__ import annotations
@@ -28,21 +29,25 @@ from wire.errors import ErrorCode
 TOKENS = "/delegation_token/tokens"
 CHANGES = "/delegation_token/token_changes"
 CHANGE_PREFIX = f"{CHANGES}/token_change_"
-FORMAT = 3  # of a token's znode; before it there was no requester
+FORMAT = 3  # Earlier versions of the znode have no requester.
 LATEST_MS = 2**63 - 1
 LONGEST_ID = 100
 
 
 class Lifetimes(NamedTuple):
-    """What the broker's settings grant. longest_ms: of any token. period_ms: until it is renewed."""
+    """The settings delegation.token.max.lifetime.ms and delegation.token.expiry.time.ms."""
 
     longest_ms: int
     period_ms: int
 
 
 class Token(NamedTuple):
-    """requester: who made it, for the owner. expires_ms: wall clock; it does not hold from then on. ends_ms: no renewal
-    goes beyond.
+    """A delegation token. Times are Unix milliseconds.
+
+    Attributes:
+        requester: The principal that created it for the owner.
+        expires_ms: The time from which it is invalid, unless it is renewed.
+        max_ms: The latest time to which a renewal can extend it.
     """
 
     id: str
@@ -58,12 +63,12 @@ class Token(NamedTuple):
 
     @property
     def people(self) -> tuple[Principal, ...]:
-        """Who is told of it without a further right."""
+        """The principals that may describe the token without an ACL."""
         return self.owner, self.requester, *self.renewers
 
 
 class TokenLogin(NamedTuple):
-    """What a login with a token needs. owner: who one is then. password: the token's secret, as clients give it."""
+    """What SCRAM needs to authenticate a token's holder as `owner`. `password` is the encoded secret."""
 
     owner: Principal
     password: str
@@ -74,21 +79,21 @@ class TokenLogin(NamedTuple):
 
 
 def is_id(text: str) -> bool:
-    """Ids are short texts in URL-safe base64."""
+    """Return whether the text can be a token ID, which is short URL-safe base64."""
     return 0 < len(text) <= LONGEST_ID and text.isascii() and text.replace("-", "").replace("_", "").isalnum()
 
 
 def secret_of(token_id: str, key: bytes) -> bytes:
-    """The token's secret (Kafka: its HMAC)."""
+    """Return the token's secret, which Kafka calls its HMAC."""
     return hmac.digest(key, token_id.encode(), "sha512")
 
 
 def password_of(secret: bytes) -> str:
-    """The secret as a login gives it."""
+    """Encode a secret as the SCRAM password that clients use."""
     return b2a_base64(secret, newline=False).decode()
 
 
-# -- what is decided --------------------------------------------------------------------------------------------------
+# -- operations -------------------------------------------------------------------------------------------------------
 
 
 def new_token(
@@ -100,16 +105,20 @@ def new_token(
     lifetime_ms: int,
     lifetimes: Lifetimes,
 ) -> Token:
-    """lifetime_ms: as asked for; not above 0 for the longest that there is. Raises: INVALID_PRINCIPAL_TYPE."""
+    """Create a token. A `lifetime_ms` of 0 or less selects the maximum lifetime.
+
+    Raises:
+        ApiError: INVALID_PRINCIPAL_TYPE if a renewer is not a user.
+    """
     for each in renewers:
         if each.kind != "User":
             raise ApiError(
                 ErrorCode.INVALID_PRINCIPAL_TYPE,
-                f"{each} cannot renew a token: name renewers as User:NAME.",
+                f"{each} cannot renew a token; specify renewers as User:NAME.",
             )
-    longest_ms = lifetimes.longest_ms
-    ends_ms = now_ms + (min(lifetime_ms, longest_ms) if lifetime_ms > 0 else longest_ms)
-    expires_ms = min(now_ms + lifetimes.period_ms, ends_ms)
+    max_lifetime_ms = lifetimes.longest_ms
+    max_ms = now_ms + (min(lifetime_ms, max_lifetime_ms) if lifetime_ms > 0 else max_lifetime_ms)
+    expires_ms = min(now_ms + lifetimes.period_ms, max_ms)
     return Token(
         token_id,
         owner,
@@ -117,40 +126,45 @@ def new_token(
         tuple(renewers),
         now_ms,
         min(expires_ms, LATEST_MS),
-        min(ends_ms, LATEST_MS),
+        min(max_ms, LATEST_MS),
     )
 
 
-def renewed(token: Token, who: Principal, now_ms: int, period_ms: int, lifetimes: Lifetimes) -> Token:
-    """period_ms: from now; not above 0 for the usual one. Raises: ApiError."""
-    check_may_change(token, who)
+def renewed(token: Token, caller: Principal, now_ms: int, period_ms: int, lifetimes: Lifetimes) -> Token:
+    """Extend the token to `period_ms` from now, or the default period if that is 0 or less.
+
+    Raise ApiError if the caller may not renew it or it has expired.
+    """
+    check_may_change(token, caller)
     check_holds(token, now_ms)
     period_ms = period_ms if period_ms > 0 else lifetimes.period_ms
     return token._replace(expires_ms=min(now_ms + period_ms, token.ends_ms))
 
 
-def shortened(token: Token, who: Principal, now_ms: int, period_ms: int) -> Token | None:
-    """The token as it expires after this period; None: a negative one ends it at once. Raises: ApiError."""
-    check_may_change(token, who)
+def shortened(token: Token, caller: Principal, now_ms: int, period_ms: int) -> Token | None:
+    """Make the token expire after `period_ms`, or return None to delete it if that is negative. Errors are as for
+    `renew_token`.
+    """
+    check_may_change(token, caller)
     if period_ms < 0:
         return None
     check_holds(token, now_ms)
     return token._replace(expires_ms=min(now_ms + period_ms, token.ends_ms))
 
 
-def check_may_change(token: Token, who: Principal) -> None:
-    """Raises: DELEGATION_TOKEN_OWNER_MISMATCH."""
-    if who != token.owner and who not in token.renewers:
+def check_may_change(token: Token, caller: Principal) -> None:
+    """Raise DELEGATION_TOKEN_OWNER_MISMATCH unless the caller is the owner or a renewer."""
+    if caller != token.owner and caller not in token.renewers:
         raise ApiError(ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH)
 
 
 def check_holds(token: Token, now_ms: int) -> None:
-    """Raises: DELEGATION_TOKEN_EXPIRED."""
+    """Raise DELEGATION_TOKEN_EXPIRED if the token has expired."""
     if not token.holds(now_ms):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_EXPIRED)
 
 
-# -- as it stands in the znodes ---------------------------------------------------------------------------------------
+# -- the znode format -------------------------------------------------------------------------------------------------
 
 
 def token_path(token_id: str) -> str:
@@ -158,41 +172,40 @@ def token_path(token_id: str) -> str:
 
 
 def format_token(token: Token) -> bytes:
-    """/delegation_token/tokens/ID."""
-    renewers = ",".join(_written(each) for each in token.renewers)
+    """Encode the data of /delegation_token/tokens/ID."""
+    renewers = ",".join(_format_principal(each) for each in token.renewers)
     return (
-        f'{{"issueTimestamp":{token.issued_ms},"renewers":[{renewers}],"tokenRequester":{_written(token.requester)},'
-        f'"tokenId":{quote(token.id)},"owner":{_written(token.owner)},"expiryTimestamp":{token.expires_ms},'
+        f'{{"issueTimestamp":{token.issued_ms},"renewers":[{renewers}],"tokenRequester":{_format_principal(token.requester)},'
+        f'"tokenId":{quote(token.id)},"owner":{_format_principal(token.owner)},"expiryTimestamp":{token.expires_ms},'
         f'"maxTimestamp":{token.ends_ms},"version":{FORMAT}}}'
     ).encode()
 
 
-def _written(principal: Principal) -> str:
+def _format_principal(principal: Principal) -> str:
     return quote(sanitize(str(principal)))
 
 
 def parse_token(token_id: str, data: bytes | None) -> Token:
-    """token_id: the znode's name. Raises: MalformedZnode."""
+    """Parse the znode named `token_id`. Raise MalformedZnode if it is invalid."""
     path = token_path(token_id)
     with Reading(path, data) as value:
         if value["tokenId"] != token_id:
-            raise ValueError("it is another token's")
+            raise ValueError("its tokenId differs from the znode's name")
         number(value["version"], 1, FORMAT)
-        owner = _principal(value["owner"])
+        owner = _parse_principal(value["owner"])
         return Token(
             token_id,
             owner,
-            _principal(value["tokenRequester"]) if value["version"] >= FORMAT else owner,
-            tuple(map(_principal, value["renewers"])),
+            _parse_principal(value["tokenRequester"]) if value["version"] >= FORMAT else owner,
+            tuple(map(_parse_principal, value["renewers"])),
             number(value["issueTimestamp"], most=LATEST_MS),
             number(value["expiryTimestamp"], most=LATEST_MS),
             number(value["maxTimestamp"], most=LATEST_MS),
         )
 
 
-def _principal(written: object) -> Principal:
-    """Raises: ValueError."""
-    kind, colon, name = desanitize(text_of(written)).partition(":")
-    if not colon or not kind:
-        raise ValueError(f"{written!r} is no principal")
-    return Principal(kind, name)
+def _parse_principal(value: object) -> Principal:
+    principal_type, colon, name = desanitize(text_of(value)).partition(":")
+    if not colon or not principal_type:
+        raise ValueError(f"invalid principal {value!r}; expected TYPE:NAME")
+    return Principal(principal_type, name)

@@ -1,11 +1,12 @@
-"""Tokens without a signature, by the options that Kafka's login module has for them: for development, since anybody can make
-them.
+"""Unsigned OAUTHBEARER tokens, configured by the options of Kafka's login module.
 
-    unsecuredLoginStringClaim_sub="admin"           who this broker, or a command, is at others
-    unsecuredLoginListClaim_scope=",READ,WRITE"     the first sign separates the others
-    unsecuredValidatorRequiredScope="READ"          what a token has to bring to get somebody in here
+Anyone can create them, so they are for development only.
 
-Kafka counterparts: OAuthBearerUnsecuredLoginCallbackHandler, OAuthBearerUnsecuredValidatorCallbackHandler.
+    unsecuredLoginStringClaim_sub="admin"           the identity of this broker or command
+    unsecuredLoginListClaim_scope=",READ,WRITE"     a list, whose first character is the delimiter
+    unsecuredValidatorRequiredScope="READ"          the scope that incoming tokens must have
+
+Kafka counterparts: OAuthBearerUnsecuredLoginCallbackHandler and OAuthBearerUnsecuredValidatorCallbackHandler.
 """
 
 from __future__ import annotations
@@ -23,29 +24,29 @@ SET_HERE = ("iat", "exp")
 
 
 def asks_for_them(options: Mapping[str, str]) -> bool:
-    """Whoever writes such an option wants tokens without a signature."""
+    """Return whether any option is one for unsecured tokens, which enables them."""
     return any(name.startswith((LOGIN, VALIDATOR)) for name in options)
 
 
-def rules_of(options: Mapping[str, str], otherwise: Rules) -> Rules:
-    """What a token has to say. otherwise: where no option says it. Raises: ValueError."""
+def rules_of(options: Mapping[str, str], defaults: Rules) -> Rules:
+    """Return `defaults` with the validator options applied. Raise ValueError if one is invalid."""
 
-    def given(name: str) -> str:
+    def option(name: str) -> str:
         return options.get(f"{VALIDATOR}{name}", "").strip()
 
-    skew_ms = given("AllowableClockSkewMs")
+    skew_ms = option("AllowableClockSkewMs")
     if skew_ms and not skew_ms.isdecimal():
-        raise ValueError(f"{VALIDATOR}AllowableClockSkewMs is a number of milliseconds")
-    return otherwise._replace(
-        skew_s=int(skew_ms) / 1000 if skew_ms else otherwise.skew_s,
-        user_claim=given("PrincipalClaimName") or otherwise.user_claim,
-        scope_claim=given("ScopeClaimName") or otherwise.scope_claim,
-        scopes=frozenset(given("RequiredScope").split()),
+        raise ValueError(f"{VALIDATOR}AllowableClockSkewMs must be a number of milliseconds")
+    return defaults._replace(
+        skew_s=int(skew_ms) / 1000 if skew_ms else defaults.skew_s,
+        user_claim=option("PrincipalClaimName") or defaults.user_claim,
+        scope_claim=option("ScopeClaimName") or defaults.scope_claim,
+        scopes=frozenset(option("RequiredScope").split()),
     )
 
 
 def made_token(options: Mapping[str, str], now_ms: int) -> str:
-    """One that begins now. Raises: ValueError."""
+    """Create a token that is issued now. Raise ValueError if an option is invalid."""
     import json
 
     claims: dict[str, Any] = {}
@@ -54,30 +55,30 @@ def made_token(options: Mapping[str, str], now_ms: int) -> str:
         if not option.startswith(LOGIN) or kind not in MAKE or not claim:
             continue
         if claim in SET_HERE:
-            raise ValueError(f"{option}: this claim is made here")
+            raise ValueError(f"{option} cannot be set, because this claim is generated")
         try:
             claims[claim] = MAKE[kind](value)
         except ValueError:
-            raise ValueError(f"{option} is no number") from None
+            raise ValueError(f"{option} must be a number") from None
     user = claims.get(options.get(f"{LOGIN}PrincipalClaimName", "").strip() or "sub")
     if not isinstance(user, str) or not user.strip():
-        raise ValueError(f'it does not say who logs in; give {LOGIN}StringClaim_sub="NAME"')
+        raise ValueError(f'the token has no principal claim; set {LOGIN}StringClaim_sub="NAME"')
     lifetime_s = options.get(LIFETIME, HOUR_S).strip()
     if not lifetime_s.isdecimal():
-        raise ValueError(f"{LIFETIME} is a number of seconds")
+        raise ValueError(f"{LIFETIME} must be a number of seconds")
     claims |= {"iat": now_ms / 1000, "exp": now_ms / 1000 + int(lifetime_s)}
     parts = (urlsafe_b64encode(json.dumps(part).encode()).decode() for part in ({"alg": "none"}, claims))
     return "".join(f"{part.rstrip('=')}." for part in parts)
 
 
 def extensions_of(options: Mapping[str, str]) -> dict[str, str]:
-    """What goes with the token."""
-    begin = f"{LOGIN}Extension_"
-    return {name.removeprefix(begin): value for name, value in options.items() if name.startswith(begin)}
+    """Return the SASL extensions to send with the token."""
+    prefix = f"{LOGIN}Extension_"
+    return {name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)}
 
 
 def listed(value: str) -> list[str]:
-    """Its first sign separates the others."""
+    """Split a list whose first character is the delimiter."""
     return value[1:].split(value[0]) if len(value) > 1 else []
 
 

@@ -1,11 +1,13 @@
-"""The authorizer: the ACLs of the znodes as this broker knows them, and who changes them.
+"""The authorizer: this broker's cache of the ACLs in the metadata store, and the operations that change them.
 
-All of them are in memory, since every request asks. They are read at the start, before the first client is served, and again
-after a lost session; in between each broker hears at once what another one changes, by the notifications of Kafka's
-AclAuthorizer. While the znodes cannot be reached, what is known goes on to decide.
+All ACLs are in memory, because every request needs them. They are loaded before the first client is accepted, and again
+after the store session is lost. In between, change notifications keep every broker up to date. While the store is
+unreachable, the cached ACLs remain in force.
 
-ACLs that cannot be read stay as they were known. Where nothing is known, only super users may touch their resources until
-somebody writes them anew: one of them may have been a denial, and a resource without ACLs may be open to everybody.
+If a pattern's ACLs cannot be parsed, its cached ACLs stay. If there are none, only super users have access until the
+ACLs are rewritten: they may have included a denial, and a resource without ACLs may be open to everyone.
+
+Kafka counterpart: AclAuthorizer.
 """
 
 from __future__ import annotations
@@ -53,12 +55,12 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-PATTERNS_AT_ONCE = 100  # in one transaction
+PATTERNS_AT_ONCE = 100
 RETRY_S = 0.5
 MOMENT_S = 0.01
 TOO_MANY = (
-    "The ACLs of one resource stand in one znode, which holds a megabyte: some 10,000 of them. Give the rights to fewer"
-    " principals, to User:* or to a common one, or name the resources by several patterns."
+    "The ACLs of one resource pattern must fit into a 1 MB znode, which holds about 10,000. Use fewer principals,"
+    " User:* or a shared principal, or split the resources over several patterns."
 )
 CHANGED_MEANWHILE = (BadVersion, NodeExists, NoNode)
 
@@ -67,7 +69,7 @@ Deleted = list[list[tuple[Pattern, Entry, ApiError | None]]]
 
 
 class StoredAcls(NamedTuple):
-    """All that is said of a pattern, and how it stands in its znode. version: of that; None: there is none."""
+    """The ACLs of one pattern, with the data and version of their znode. `version` is None if it does not exist."""
 
     rules: Rules = NOTHING
     data: bytes | None = None
@@ -75,7 +77,12 @@ class StoredAcls(NamedTuple):
 
 
 class Authorizer:
-    """Of one broker. registered: returns when the broker is, in the session of now. changed: called when any ACLs are."""
+    """Authorizes requests, and creates and deletes ACLs.
+
+    Args:
+        registered: Waits until the broker is registered in the current store session.
+        on_change: Called after ACLs may have changed.
+    """
 
     def __init__(
         self,
@@ -83,108 +90,109 @@ class Authorizer:
         store: Store,
         registered: Callable[[], Awaitable[None]],
         world: World,
-        changed: Callable[[], None] = lambda: None,
+        on_change: Callable[[], None] = lambda: None,
     ) -> None:
         self.acls = Acls()
-        self._decisions = Decisions(self.acls, settings.super_users, settings.is_open)
+        self._evaluator = Decisions(self.acls, settings.super_users, settings.is_open)
         self._store = store
         self._registered = registered
         self._threads = world.threads
-        self._limiter = trio.CapacityLimiter(1)  # of what is read there
-        self._changed = changed
+        self._limiter = trio.CapacityLimiter(1)  # Parse one large znode at a time.
+        self._on_change = on_change
         self._unreadable = UnreadableZnodes()
         self._notifications = {
-            form: Notifications(store, prefix, world.clock)
-            for form, prefix in acl_znodes.CHANGE_PREFIXES.items()
+            pattern_type: Notifications(store, prefix, world.clock)
+            for pattern_type, prefix in acl_znodes.CHANGE_PREFIXES.items()
         }
-        self._turn = trio.Lock()  # of who reads or changes them: what is older never hides what is newer
-        self._session: int | None = None  # in which all were read
-        self._texts: dict[Pattern, bytes] = {}  # those of many principals, as they are known here
+        self._lock = trio.Lock()  # Serializes loads and writes, so that older ACLs never replace newer ones.
+        self._session: int | None = None  # The store session in which all ACLs were loaded.
+        self._large_znodes: dict[Pattern, bytes] = {}  # The data of large znodes, to avoid parsing it again.
 
     @property
     def is_loaded(self) -> bool:
         return self._session is not None
 
-    # Deciding.
+    # Authorizing.
 
-    def allows(self, principal: Principal, host: str, operation: int, kind: int, name: str) -> bool:
-        return bool(self._decisions.rights(str(principal), host, kind, name) >> operation & 1)
+    def allows(self, principal: Principal, host: str, operation: int, resource_type: int, name: str) -> bool:
+        return bool(self._evaluator.rights(str(principal), host, resource_type, name) >> operation & 1)
 
-    def rights(self, principal: Principal, host: str, kind: int, name: str) -> int:
-        """All operations that are allowed there, as in `operations.bits`."""
-        return self._decisions.rights(str(principal), host, kind, name)
+    def rights(self, principal: Principal, host: str, resource_type: int, name: str) -> int:
+        """Return the bit field of operations that the principal may perform on the resource."""
+        return self._evaluator.rights(str(principal), host, resource_type, name)
 
-    def allows_on_any(self, principal: Principal, host: str, operation: int, kind: int) -> bool:
-        """May this be done to at least one resource of that kind, whether or not it exists?"""
-        return self._decisions.allows_on_any(str(principal), host, operation, kind)
+    def allows_on_any(self, principal: Principal, host: str, operation: int, resource_type: int) -> bool:
+        """Return whether the operation is allowed on at least one resource of this type, whether or not it exists."""
+        return self._evaluator.allows_on_any(str(principal), host, operation, resource_type)
 
-    # Reading.
+    # Loading.
 
     async def load(self) -> None:
-        """Read all ACLs, once in a session. Raises: ZkError."""
-        async with self._turn:
+        """Load all ACLs, unless that was already done in this store session. Raise ZkError if the store fails."""
+        async with self._lock:
             session = self._store.session_id
             if session == self._session:
                 return
             await self._store.ensure_paths(acl_znodes.PATHS)
             known = [pattern for pattern, _ in self.acls.patterns()]
-            there = await patterns_with_acls(self._store)
-            await self._take_in([*there, *(each for each in known if each not in there)])
+            stored = await patterns_with_acls(self._store)
+            await self._reload([*stored, *(each for each in known if each not in stored)])
             self._session = session
 
     async def run(self) -> None:
-        """Take in what any broker or tool changes, until cancelled."""
+        """Apply the ACL changes of all brokers and tools, until cancelled."""
         async with trio.open_nursery() as nursery:
-            for form in self._notifications:
-                nursery.start_soon(self._keep_following, form)
+            for pattern_type in self._notifications:
+                nursery.start_soon(self._watch_changes, pattern_type)
 
-    async def _keep_following(self, form: int) -> None:
+    async def _watch_changes(self, pattern_type: int) -> None:
         while True:
             await self._registered()
             try:
                 await self.load()
-                await self._notifications[form].follow(self._heard)
+                await self._notifications[pattern_type].follow(self._on_notifications)
             except ZkError as error:
                 if not self._store.closed:
-                    logger.warning("changes of ACLs cannot be followed now: %s", error)
+                    logger.warning("Cannot watch for ACL changes; will retry: %s", error)
                     await trio.sleep(RETRY_S)
-                await trio.sleep(MOMENT_S)  # the broker may stop, and then there is no other session
+                # The broker may be stopping, in which case no new session follows.
+                await trio.sleep(MOMENT_S)
 
-    async def _heard(self, notifications: Sequence[str]) -> None:
-        """Raises: ZkError."""
-        changed = [each for each in await each_of(notifications, self._subject) if each is not None]
-        async with self._turn:
-            await self._take_in(dict.fromkeys(changed))
+    async def _on_notifications(self, notifications: Sequence[str]) -> None:
+        """Reload the patterns that the notifications name."""
+        changed = [each for each in await each_of(notifications, self._changed_pattern) if each is not None]
+        async with self._lock:
+            await self._reload(dict.fromkeys(changed))
 
-    async def _subject(self, notification: str) -> Pattern | None:
-        """Whose ACLs it says have changed."""
+    async def _changed_pattern(self, notification: str) -> Pattern | None:
+        """Return the pattern that a notification names, or None if it cannot be read."""
         try:
             return acl_znodes.parse_change(notification, (await self._store.get(notification))[0])
-        except NoNode:  # it was very old
+        except NoNode:  # The notification has expired.
             return None
         except MalformedZnode as error:
-            self._unreadable.tell(error, "whatever ACLs it was about are not read anew before the next start")
+            self._unreadable.tell(error, "the ACLs that it refers to are not reloaded until the next restart")
             return None
 
-    async def _take_in(self, patterns: Iterable[Pattern]) -> None:
-        """Only in turn. Raises: ZkError."""
-        asked = list(patterns)
-        for start in range(0, len(asked), PATTERNS_AT_ONCE):
-            some = asked[start : start + PATTERNS_AT_ONCE]
-            for pattern, stored in zip(some, await each_of(some, self._stored), strict=True):
-                await self._know(pattern, stored)
-        self._changed()
+    async def _reload(self, patterns: Iterable[Pattern]) -> None:
+        """Reload these patterns from the store. The caller must hold the lock."""
+        pending = list(patterns)
+        for start in range(0, len(pending), PATTERNS_AT_ONCE):
+            chunk = pending[start : start + PATTERNS_AT_ONCE]
+            for pattern, stored in zip(chunk, await each_of(chunk, self._read), strict=True):
+                await self._update_cache(pattern, stored)
+        self._on_change()
 
-    async def _know(self, pattern: Pattern, stored: StoredAcls) -> None:
+    async def _update_cache(self, pattern: Pattern, stored: StoredAcls) -> None:
         if stored.data is None or len(stored.data) <= LONG:
-            self._texts.pop(pattern, None)
+            self._large_znodes.pop(pattern, None)
             self.acls.put(pattern, stored.rules)
-        elif stored.data != self._texts.get(pattern):
+        elif stored.data != self._large_znodes.get(pattern):
             await self._threads.run(self.acls.put, pattern, stored.rules)
-            self._texts[pattern] = stored.data
+            self._large_znodes[pattern] = stored.data
 
-    async def _stored(self, pattern: Pattern) -> StoredAcls:
-        """What is said of it now. Raises: ZkError."""
+    async def _read(self, pattern: Pattern) -> StoredAcls:
+        """Read a pattern's ACLs from the store, substituting safe ones if they cannot be parsed."""
         path = acl_znodes.path_of(pattern)
         try:
             data, stat = await self._store.get(path)
@@ -193,7 +201,7 @@ class Authorizer:
         try:
             if data is None or len(data) <= LONG:
                 rules = acl_znodes.parse_acls(path, data)
-            elif data == self._texts.get(pattern):
+            elif data == self._large_znodes.get(pattern):
                 rules = self.acls.rules(pattern)
             else:
                 rules = await self._threads.run(acl_znodes.parse_acls, path, data, limiter=self._limiter)
@@ -201,75 +209,79 @@ class Authorizer:
         except MalformedZnode as error:
             known = self.acls.rules(pattern)
             consequence = (
-                "what is known of them stays" if known else "only super users may touch what it is about"
+                "the cached ACLs remain in force" if known else "only super users can access its resources"
             )
-            self._unreadable.tell(error, f"{consequence}; delete these ACLs and create them anew")
+            self._unreadable.tell(error, f"{consequence}; delete these ACLs and create them again")
             return StoredAcls(known or acl_znodes.NOBODY, None, stat.version)
 
-    # Changing.
+    # Creating and deleting.
 
-    def find(self, wanted: Filter) -> list[tuple[Pattern, list[Entry]]]:
-        """What is known here. Of many ACLs it takes long, and may be asked in a worker thread."""
-        return self.acls.find(wanted)
+    def find(self, acl_filter: Filter) -> list[tuple[Pattern, list[Entry]]]:
+        """Return the cached ACLs that match. This is slow with many ACLs, and may run in a worker thread."""
+        return self.acls.find(acl_filter)
 
-    async def create(self, wanted: Sequence[tuple[Pattern, Entry]]) -> list[ApiError | None]:
-        """For each, in order, None when it is there, or why it cannot be."""
-        refused = {pattern: unstorable(pattern) for pattern, _ in wanted}
+    async def create(self, bindings: Sequence[tuple[Pattern, Entry]]) -> list[ApiError | None]:
+        """Create ACLs, and return None or an error for each, in order."""
+        invalid = {pattern: unstorable(pattern) for pattern, _ in bindings}
         added: dict[Pattern, list[Entry]] = {}
-        for pattern, entry in wanted:
-            if refused[pattern] is None:
+        for pattern, entry in bindings:
+            if invalid[pattern] is None:
                 added.setdefault(pattern, []).append(entry)
-        failed = await self._change(
+        failed = await self._update(
             {pattern: partial(with_entries, entries=entries) for pattern, entries in added.items()}
         )
-        return [refused[pattern] or failed.get(pattern) for pattern, _ in wanted]
+        return [invalid[pattern] or failed.get(pattern) for pattern, _ in bindings]
 
     def concerned(self, filters: Sequence[Filter]) -> dict[Pattern, list[int]]:
-        """The patterns that may have ACLs to delete, and by which of these filters. As `find`, of many it takes long."""
+        """Map each pattern that may have ACLs to delete to the indexes of its filters. Like `find`, this can be slow."""
         found: dict[Pattern, list[int]] = {}
-        for number, wanted in enumerate(filters):
-            for pattern in {*named(wanted), *(pattern for pattern, _ in self.acls.find(wanted))}:
+        for number, acl_filter in enumerate(filters):
+            for pattern in {*named(acl_filter), *(pattern for pattern, _ in self.acls.find(acl_filter))}:
                 found.setdefault(pattern, []).append(number)
         return found
 
-    async def delete(self, filters: Sequence[Filter], concerned: Mapping[Pattern, Sequence[int]]) -> Deleted:
-        """For each filter what it has found, and why that could not be deleted. concerned: by the method of that name."""
+    async def delete(self, filters: Sequence[Filter], candidates: Mapping[Pattern, Sequence[int]]) -> Deleted:
+        """Delete the matching ACLs, and return those of each filter, each with None or an error.
+
+        `candidates` is the result of `deletion_candidates`.
+        """
         found: dict[Pattern, dict[int, list[Entry]]] = {}
 
         def without(pattern: Pattern, rules: Rules) -> Rules:
-            """Is called again when others have changed them meanwhile."""
-            found[pattern] = {number: filters[number].chosen(rules) for number in concerned[pattern]}
+            """Remove the matching entries. This runs again after a concurrent change."""
+            found[pattern] = {number: filters[number].chosen(rules) for number in candidates[pattern]}
             return without_entries(rules, chain.from_iterable(found[pattern].values()))
 
-        failed = await self._change({pattern: partial(without, pattern) for pattern in sorted(concerned)})
+        failed = await self._update({pattern: partial(without, pattern) for pattern in sorted(candidates)})
         deleted: Deleted = [[] for _ in filters]
         for pattern, chosen in found.items():
             for number, entries in chosen.items():
                 deleted[number] += [(pattern, entry, failed.get(pattern)) for entry in entries]
         return deleted
 
-    async def _change(self, changes: Mapping[Pattern, Change]) -> dict[Pattern, ApiError]:
-        """Write what follows from what stands there, and tell all brokers. The patterns for which that failed, and why."""
+    async def _update(self, changes: Mapping[Pattern, Change]) -> dict[Pattern, ApiError]:
+        """Apply the changes to the stored ACLs and notify all brokers. Return the errors by pattern."""
         failed: dict[Pattern, ApiError] = {}
         patterns = list(changes)
-        async with self._turn:
+        async with self._lock:
             for start in range(0, len(patterns), PATTERNS_AT_ONCE):
-                some = patterns[start : start + PATTERNS_AT_ONCE]
+                chunk = patterns[start : start + PATTERNS_AT_ONCE]
                 try:
-                    with trio.CancelScope(shield=True):  # what is written is to be known here
-                        failed |= await self._write({pattern: changes[pattern] for pattern in some})
+                    with trio.CancelScope(shield=True):  # Whatever is written must also reach the cache.
+                        failed |= await self._write({pattern: changes[pattern] for pattern in chunk})
                 except ZkError as error:
-                    logger.warning("ACLs cannot be written: %s", error)
-                    told = ApiError(
-                        ErrorCode.KAFKA_STORAGE_ERROR, f"The store cannot be written: {error}; try again."
+                    logger.warning("Cannot write ACLs to the metadata store (KAFKA_STORAGE_ERROR): %s", error)
+                    api_error = ApiError(
+                        ErrorCode.KAFKA_STORAGE_ERROR,
+                        f"Cannot write to the metadata store: {error}; try again.",
                     )
-                    failed |= dict.fromkeys(some, told)
+                    failed |= dict.fromkeys(chunk, api_error)
         return failed
 
     async def _write(self, changes: Mapping[Pattern, Change]) -> dict[Pattern, ApiError]:
-        """In as few transactions as ZooKeeper takes them; what is too large for a znode is left out. Raises: ZkError."""
+        """Write the changes in as few transactions as possible. A pattern whose ACLs exceed one znode gets an error."""
         while True:
-            before = await each_of(list(changes), self._stored)
+            before = await each_of(list(changes), self._read)
             after = await self._threads.run(changed, [*changes.values()], before)
             steps: list[Step] = []
             for pattern, old, new in zip(changes, before, after, strict=True):
@@ -279,9 +291,9 @@ class Authorizer:
             if sum(map(bytes_of, steps)) > MAX_MULTI_BYTES:
                 if len(changes) == 1:
                     return dict.fromkeys(changes, ApiError(ErrorCode.INVALID_REQUEST, TOO_MANY))
-                some = list(changes.items())
-                middle = len(some) // 2
-                return await self._write(dict(some[:middle])) | await self._write(dict(some[middle:]))
+                chunk = list(changes.items())
+                middle = len(chunk) // 2
+                return await self._write(dict(chunk[:middle])) | await self._write(dict(chunk[middle:]))
             if steps:
                 for notifications in self._notifications.values():
                     await notifications.tidy()
@@ -292,15 +304,15 @@ class Authorizer:
                         raise
                     await self._store.ensure_paths(acl_znodes.PATHS)
                     continue
-                logger.info("ACLs were changed of %s", described(changes))
+                logger.info("Changed the ACLs of %s", described(changes))
             for pattern, new in zip(changes, after, strict=True):
-                await self._know(pattern, new)
-            self._changed()
+                await self._update_cache(pattern, new)
+            self._on_change()
             return {}
 
 
 def changed(changes: Iterable[Change], stored: Iterable[StoredAcls]) -> list[StoredAcls]:
-    """What is to stand there; the very same where nothing changes."""
+    """Return the new ACLs of each pattern. An unchanged pattern keeps the identical object."""
     found = []
     for change, before in zip(changes, stored, strict=True):
         rules = change(before.rules)
@@ -310,38 +322,38 @@ def changed(changes: Iterable[Change], stored: Iterable[StoredAcls]) -> list[Sto
 
 
 def write_step(path: str, data: bytes | None, version: int | None) -> Step:
-    """data: None, if there are no ACLs any more. version: of the znode that is there."""
+    """Return the step that creates, updates or deletes a znode. `data` is None if no ACLs remain."""
     if version is None:
         return Create(path, data)
     return Delete(path, version) if data is None else SetData(path, data, version)
 
 
 def unstorable(pattern: Pattern) -> ApiError | None:
-    """Why there can be no ACLs for it: its name becomes that of a znode."""
+    """Return an error if the resource name cannot be used as a znode name."""
     try:
         if "/" in pattern.name:
-            raise BadArguments(pattern.name, "there must be no / in it")
+            raise BadArguments(pattern.name, "it must not contain a slash")
         check_path(acl_znodes.path_of(pattern))
     except BadArguments as error:
         return ApiError(
-            ErrorCode.INVALID_REQUEST, f"{pattern.name!r} cannot be the name of a resource with ACLs: {error}"
+            ErrorCode.INVALID_REQUEST, f"{pattern.name!r} is not a valid resource name for an ACL: {error}"
         )
     return None
 
 
-def named(wanted: Filter) -> list[Pattern]:
-    """The patterns that a filter names itself: their ACLs may be there before this broker hears of them."""
-    if wanted.name is None or wanted.form == MATCH or wanted.kind not in {*Kind}:
+def named(acl_filter: Filter) -> list[Pattern]:
+    """Return the patterns that a filter names explicitly. Their ACLs may exist before this broker is notified."""
+    if acl_filter.name is None or acl_filter.form == MATCH or acl_filter.kind not in {*Kind}:
         return []
-    found = [Pattern(wanted.kind, wanted.name, form) for form in (LITERAL, PREFIXED)]
-    return [each for each in found if wanted.fits(each) and unstorable(each) is None]
+    found = [Pattern(acl_filter.kind, acl_filter.name, pattern_type) for pattern_type in (LITERAL, PREFIXED)]
+    return [each for each in found if acl_filter.fits(each) and unstorable(each) is None]
 
 
 SHOWN = 10
 
 
 def described(patterns: Iterable[Pattern]) -> str:
-    """For a line of the log: the first of them."""
+    """Format the first few patterns for a log line."""
     listed = [
         f"{Kind(each.kind).name.lower()} {each.name}{'*' if each.form == PREFIXED else ''}"
         for each in patterns

@@ -1,10 +1,10 @@
-"""How fast new connections may come: to this broker, to each listener, and from each address (KIP-612).
+"""Throttles the connection creation rate for the broker, each listener and each IP address (KIP-612).
 
-Who comes in above the rate of an address is refused, after a pause, so that he does not try again at once. Above that of a
-listener or of the broker nobody is accepted for a while: those who come wait in the kernel's queue. What brokers say to each
-other does not depend on the broker's rate, if it has a listener of its own.
+A connection above its address's rate is closed after a delay, so that the client does not retry at once. Above the rate
+of a listener or the broker, accepting pauses, and new connections wait in the kernel's backlog. A dedicated
+inter-broker listener is exempt from the broker-wide rate.
 
-Kafka counterpart: ConnectionQuotas of SocketServer.
+Kafka counterpart: ConnectionQuotas in SocketServer.
 """
 
 from __future__ import annotations
@@ -29,80 +29,82 @@ SHORTEST_MEMORY_MS = 60_000
 
 
 class ConnectionRates:
-    """Of one broker. Times are monotonic milliseconds."""
+    """The connection rate quotas of one broker. Times are monotonic milliseconds."""
 
     def __init__(self, config: BrokerConfig, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
         self._windows, _ = windows_of(config)
-        self._all = Rate(self._windows)
-        self._listeners: dict[str, Rate] = {}
-        memory_ms = max(SHORTEST_MEMORY_MS, self._windows.total_ms)
-        self._addresses: Recent[str, Rate] = Recent(lambda: Rate(self._windows), MOST_ADDRESSES, memory_ms)
+        self._broker_rate = Rate(self._windows)
+        self._listener_rates: dict[str, Rate] = {}
+        retention_ms = max(SHORTEST_MEMORY_MS, self._windows.total_ms)
+        self._address_rates: Recent[str, Rate] = Recent(
+            lambda: Rate(self._windows), MOST_ADDRESSES, retention_ms
+        )
         self._limit: float = NO_BOUND
-        self._limits_of_listeners: dict[str, float] = {}
-        # By the paths of entities: an address may be written in several ways.
-        self._limits_of_addresses: dict[str | None, dict[str, float]] = {}
-        self._own_listener: str | None = None
+        self._listener_limits: dict[str, float] = {}
+        # By address, then by entity path, because one address can be spelled in several ways.
+        self._address_limits: dict[str | None, dict[str, float]] = {}
+        self._exempt_listener: str | None = None
 
     def configure(self, config: BrokerConfig, listeners: Sequence[str]) -> None:
-        """Settings may have changed."""
+        """Apply the broker's current settings."""
         self._limit = config.integer(SETTING)
-        self._limits_of_listeners = {
-            name: ListenerSettings(config, name).integer(SETTING) for name in listeners
-        }
-        own = config.value("inter.broker.listener.name")
-        self._own_listener = own.upper() if own is not None and len(listeners) > 1 else None
+        self._listener_limits = {name: ListenerSettings(config, name).integer(SETTING) for name in listeners}
+        inter_broker = config.value("inter.broker.listener.name")
+        self._exempt_listener = (
+            inter_broker.upper() if inter_broker is not None and len(listeners) > 1 else None
+        )
 
     def put(self, path: str, config: Mapping[str, str]) -> None:
-        """path: of the entity on which this is set now, below /config."""
+        """Apply the new config of the entity at `path` below /config."""
         entity = entity_at(path)
         if entity is None or IP not in entity:
             return
         address = entity[IP]
-        known = None if address is None else plain(address)
+        canonical = None if address is None else plain(address)
         limit = quotas_in(config).get(CONNECTION)
-        limits = self._limits_of_addresses.setdefault(known, {})
+        limits = self._address_limits.setdefault(canonical, {})
         limits.pop(path, None)
         if limit is not None:
             limits[path] = max(limit, SMALLEST)
         if not limits:
-            del self._limits_of_addresses[known]
+            del self._address_limits[canonical]
 
     def refusal_ms(self, host: str) -> int:
-        """Somebody comes from there. 0: he may; otherwise he has to go after that time."""
-        if not self._limits_of_addresses:
+        """Return 0 and record the connection if the address is within its quota, or else the delay before closing it."""
+        if not self._address_limits:
             return 0
         host = plain(host)
-        limits = self._limits_of_addresses.get(host) or self._limits_of_addresses.get(None)
+        limits = self._address_limits.get(host) or self._address_limits.get(None)
         if limits is None:
             return 0
         now_ms = self._now_ms()
-        rate = self._addresses.of(host, now_ms)
+        rate = self._address_rates.of(host, now_ms)
         wait_ms = rate.wait_ms(min(limits.values()), now_ms, 1)
         if not wait_ms:
             rate.record(1, now_ms)
         return min(wait_ms, self._windows.length_ms)
 
     def pause_ms(self, listener: str) -> int:
-        """Somebody has come in by it. For how long nobody else may."""
+        """Record an accepted connection, and return how long the listener must pause before it accepts the next."""
         now_ms = self._now_ms()
         pause_ms = 0
-        if listener != self._own_listener and self._limit < NO_BOUND:
-            self._all.record(1, now_ms)
-            pause_ms = self._all.wait_ms(max(self._limit, SMALLEST), now_ms)
-        limit = self._limits_of_listeners.get(listener, NO_BOUND)
+        if listener != self._exempt_listener and self._limit < NO_BOUND:
+            self._broker_rate.record(1, now_ms)
+            pause_ms = self._broker_rate.wait_ms(max(self._limit, SMALLEST), now_ms)
+        limit = self._listener_limits.get(listener, NO_BOUND)
         if limit < NO_BOUND:
-            rate = self._listeners.setdefault(listener, Rate(self._windows))
+            rate = self._listener_rates.setdefault(listener, Rate(self._windows))
             rate.record(1, now_ms)
             pause_ms = max(pause_ms, rate.wait_ms(max(limit, SMALLEST), now_ms))
         return min(pause_ms, self._windows.length_ms)
 
 
 def plain(address: str) -> str:
-    """The one way of writing it; an IPv4 address also where it comes in by IPv6. Others, such as names, stay as they are."""
+    """Return the canonical form of an IP address, converting IPv4-mapped addresses to IPv4. Host names are unchanged."""
     try:
-        found = ip_address(address)
+        parsed = ip_address(address)
     except ValueError:
         return address
-    mapped = found.ipv4_mapped if isinstance(found, IPv6Address) else None
-    return str(mapped or found)
+    mapped = parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None
+    return str(mapped or parsed)

@@ -1,7 +1,6 @@
-"""Users of SCRAM that are to be there from the start on (pykbroker.create.users): NAME="PASSWORD" each.
+"""Creates the initial SCRAM users that pykbroker.create.users lists as NAME="PASSWORD".
 
-So the first broker of a new cluster has somebody who can log in, and can make others. Whoever is there already keeps his
-password.
+This gives a new cluster a user who can authenticate and create others. Existing credentials are never overwritten.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ logger = get_logger(__name__)
 
 SETTING = "pykbroker.create.users"
 SALT_BYTES = 17
-TRIES, MOMENT_S = 10, 0.1  # where another broker has been faster
+TRIES, MOMENT_S = 10, 0.1  # For conflicts with another broker.
 
 
 def wanted_users(text: str) -> Mapping[str, str]:
-    """Name -> password. Raises: ConfigError."""
+    """Parse the setting into passwords by user name. Raise ConfigError if it is malformed."""
     try:
         return parse_options(text)
     except ValueError as error:
@@ -41,36 +40,36 @@ def wanted_users(text: str) -> Mapping[str, str]:
 
 
 async def create_first_users(
-    wanted: Mapping[str, str],
+    users: Mapping[str, str],
     image: Callable[[], ClusterImage],
     configs: ConfigAdmin,
     clock: Clock,
     threads: Threads,
 ) -> None:
-    """Has ended when they can log in."""
-    for name, password in wanted.items():
+    """Create the missing credentials, and return when they can be used."""
+    for name, password in users.items():
         entity = f"users/{sanitize(name)}"
-        lacking = [each for each in HASHES if each not in image().config(entity)]
-        if not lacking:
+        missing = [each for each in HASHES if each not in image().config(entity)]
+        if not missing:
             continue
-        made: Mapping[str, str] = {
+        credentials: Mapping[str, str] = {
             mechanism: await threads.run(
                 stored_credential, password, mechanism, salt_of(clock.random_bytes(SALT_BYTES))
             )
-            for mechanism in lacking
+            for mechanism in missing
         }
         for tries_left in reversed(range(TRIES)):
             try:
-                await configs.change(entity, partial(merged, made))
+                await configs.change(entity, partial(merged, credentials))
                 break
             except ApiError as error:
-                # The brokers of a new cluster start together, and all of them create the same users.
+                # The brokers of a new cluster start together, and all create the same users.
                 if error.code is not ErrorCode.NOT_CONTROLLER or not tries_left:
-                    logger.error("user %s of %s cannot be created: %s", name, SETTING, error)
+                    logger.error("Cannot create the user %s from %s: %s", name, SETTING, error)
                     break
             await trio.sleep(MOMENT_S)
 
 
-def merged(made: Mapping[str, str], stored: Mapping[str, str]) -> Mapping[str, str]:
-    """Who is there already keeps what he has."""
-    return {**made, **stored}
+def merged(credentials: Mapping[str, str], stored: Mapping[str, str]) -> Mapping[str, str]:
+    """Merge new credentials into the stored ones, which take precedence."""
+    return {**credentials, **stored}

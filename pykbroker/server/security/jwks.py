@@ -1,11 +1,14 @@
-"""The public keys of an identity provider, by which its tokens are checked (JWKS, RFC 7517), and keeping them fresh.
+"""Loads and refreshes the public keys of an identity provider (JWKS, RFC 7517).
 
-They are read when the broker starts to serve, then every sasl.oauthbearer.jwks.endpoint.refresh.ms; after a failure sooner,
-with growing pauses, and the keys that are known stay. A token that names an unknown key has them read at once, as providers
-change their keys without notice; but not more often than every ten seconds, since anybody can make up such a token.
+The keys are loaded when the broker starts to accept clients, and then every sasl.oauthbearer.jwks.endpoint.refresh.ms.
+After a failure the known keys stay, and loading is retried with exponential backoff. A token with an unknown key ID
+triggers a refresh, because providers rotate keys without notice. Anyone can forge such a token, so that happens at most
+every ten seconds.
 
-Only keys of signatures are taken. A secret that both sides share has no place among public keys, and a token that was made
-with one (HMAC) is refused: otherwise whoever knows a public key could sign with its text.
+Only asymmetric signature keys are accepted. HMAC tokens are rejected, because otherwise anyone could use a public key
+as the shared secret.
+
+Kafka counterpart: RefreshingHttpsJwks.
 """
 
 from __future__ import annotations
@@ -34,13 +37,13 @@ CURVES = {
 ALGORITHMS = RSA.union(*CURVES.values())
 LEAST_RSA_BITS = 2048
 MOST_KEYS = 200
-LEAST_BETWEEN_S = 10.0  # two readings, if somebody asks for them
-LONGEST_WAIT_S = 5.0  # of a login for fresh keys
+LEAST_BETWEEN_S = 10.0  # For refreshes that a token triggers.
+LONGEST_WAIT_S = 5.0  # How long an authentication waits for a refresh.
 LEAST_PAUSE_S = 0.1
 
 
 class Key(NamedTuple):
-    """id: None where the provider has only one. algorithms: which it may be used with. public: of `cryptography`."""
+    """A public key from the `cryptography` package, with the algorithms that it may verify. `id` is its optional `kid`."""
 
     id: str | None
     algorithms: frozenset[str]
@@ -48,29 +51,29 @@ class Key(NamedTuple):
 
 
 def parse_keys(document: bytes) -> tuple[Key, ...]:
-    """The keys that tokens can be checked with. Raises: ValueError if there is none."""
+    """Return the keys of a JWKS that can verify signatures. Raise ValueError if there are none."""
     import json
 
     try:
         rows = json.loads(document)["keys"]
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise ValueError('no key set: it is JSON of the form {"keys": [...]}') from None
-    found = []
+        raise ValueError('not a JSON Web Key Set; expected JSON of the form {"keys": [...]}') from None
+    keys = []
     for row in rows[:MOST_KEYS] if isinstance(rows, list) else ():
         try:
             key = _parse_key(row)
-        except Exception as error:  # whatever the libraries make of what is no key
-            logger.warning("a key of the identity provider cannot be used: %s", type(error).__name__)
+        except Exception as error:  # The libraries raise many types of exception for a malformed key.
+            logger.warning("Ignoring an invalid key of the identity provider: %s", type(error).__name__)
             continue
         if key is not None:
-            found.append(key)
-    if not found:
-        raise ValueError("no key in it can check a signature")
-    return tuple(found)
+            keys.append(key)
+    if not keys:
+        raise ValueError("the key set has no key that can verify a signature")
+    return tuple(keys)
 
 
 def _parse_key(row: Mapping[str, Any]) -> Key | None:
-    """None: it is for something else."""
+    """Parse one JWK, or return None if it is not meant for verifying signatures."""
     from jwt import PyJWK
 
     algorithms = RSA if row["kty"] == "RSA" else CURVES.get(row.get("crv", ""), frozenset())
@@ -79,16 +82,16 @@ def _parse_key(row: Mapping[str, Any]) -> Key | None:
     if not algorithms or row.get("use", "sig") != "sig" or "verify" not in row.get("key_ops", ("verify",)):
         return None
     public = PyJWK(dict(row), min(algorithms)).key
-    if hasattr(public, "public_key"):  # the provider tells its private one
+    if hasattr(public, "public_key"):  # The provider published its private key.
         public = public.public_key()
     if row["kty"] == "RSA" and public.key_size < LEAST_RSA_BITS:
-        raise ValueError("it is too short")
+        raise ValueError(f"the RSA key has fewer than {LEAST_RSA_BITS} bits")
     key_id = row.get("kid")
     return Key(key_id if isinstance(key_id, str) else None, algorithms, public)
 
 
 class Refreshing(NamedTuple):
-    """How often the keys are read, and after which pauses if that fails."""
+    """The refresh interval, and the initial and maximum backoff after a failure."""
 
     every_ms: int
     backoff_ms: int
@@ -96,55 +99,59 @@ class Refreshing(NamedTuple):
 
 
 class ProvidersKeys:
-    """Of one identity provider, as they are now. Nothing is known before `run` has read them."""
+    """The current keys of one identity provider. There are none until `run` has loaded them."""
 
-    def __init__(
-        self, place: Place, world: World, refreshing: Refreshing, trust: Trust | None = None
-    ) -> None:
-        self._place = place
+    def __init__(self, location: Place, world: World, policy: Refreshing, trust: Trust | None = None) -> None:
+        self._location = location
         self._world = world
-        self._refreshing = refreshing
+        self._policy = policy
         self._trust = trust
-        self._known: Sequence[Key] = ()
-        self._wanted = trio.Event()
-        self._read = trio.Event()  # the reading after the latest one has ended
-        self._last_s = -LEAST_BETWEEN_S
+        self._keys: Sequence[Key] = ()
+        self._refresh_requested = trio.Event()
+        self._loaded = trio.Event()  # Set when the next load has finished.
+        self._last_load_s = -LEAST_BETWEEN_S
 
     def fitting(self, key_id: str | None, algorithm: str) -> list[Key]:
-        """Those that a token with this header can be signed with. key_id: None if it names none."""
-        return [each for each in self._known if algorithm in each.algorithms and key_id in (None, each.id)]
+        """Return the keys that may have signed a token with this header. `key_id` is None if it has no `kid`."""
+        return [each for each in self._keys if algorithm in each.algorithms and key_id in (None, each.id)]
 
     async def refresh(self) -> None:
-        """Returns when the keys have been read anew, or cannot be now, or not for the sake of one who asks."""
-        is_due = trio.current_time() >= self._last_s + LEAST_BETWEEN_S
-        if self._known and not is_due:
+        """Trigger a refresh unless one was recent, and wait a limited time for it. Without any keys, always wait."""
+        is_due = trio.current_time() >= self._last_load_s + LEAST_BETWEEN_S
+        if self._keys and not is_due:
             return
         with trio.move_on_after(LONGEST_WAIT_S):
             if is_due:
-                self._wanted.set()
-            await self._read.wait()
+                self._refresh_requested.set()
+            await self._loaded.wait()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Load the keys periodically and on demand, until cancelled."""
         failures = 0
         while True:
-            self._last_s = trio.current_time()
+            self._last_load_s = trio.current_time()
             try:
-                document = await read_document(self._world, self._place, trust=self._trust)
-                self._known = await self._world.threads.run(parse_keys, document)
+                document = await read_document(self._world, self._location, trust=self._trust)
+                self._keys = await self._world.threads.run(parse_keys, document)
             except (OSError, ValueError) as error:
-                pause_ms = min(
-                    self._refreshing.backoff_ms << min(failures, 30), self._refreshing.most_backoff_ms
-                )
+                delay_ms = min(self._policy.backoff_ms << min(failures, 30), self._policy.most_backoff_ms)
                 if not failures:
-                    logger.error("the keys at %s cannot be read, and are tried again: %s", self._place, error)
+                    logger.error(
+                        "Cannot load the identity provider's keys from %s; will retry: %s",
+                        self._location,
+                        error,
+                    )
                 failures += 1
             else:
                 if failures:
-                    logger.warning("the keys at %s can be read again", self._place)
-                failures, pause_ms = 0, self._refreshing.every_ms
-            self._wanted = trio.Event()
-            read, self._read = self._read, trio.Event()
-            read.set()
-            with trio.move_on_after(max(pause_ms / 1000, LEAST_PAUSE_S)):
-                await self._wanted.wait()
+                    logger.warning(
+                        "Loaded the identity provider's keys from %s after %d failed attempts",
+                        self._location,
+                        failures,
+                    )
+                failures, delay_ms = 0, self._policy.every_ms
+            self._refresh_requested = trio.Event()
+            loaded, self._loaded = self._loaded, trio.Event()
+            loaded.set()
+            with trio.move_on_after(max(delay_ms / 1000, LEAST_PAUSE_S)):
+                await self._refresh_requested.wait()

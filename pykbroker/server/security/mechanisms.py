@@ -1,13 +1,12 @@
-"""What the ways to log in (SASL mechanisms) have in common, and where each of them is.
+"""The interface and registry of the server-side SASL mechanisms.
 
-    a listener opens          `prepare` is called once for each mechanism on offer: it reads the listener's settings
-    somebody picks one        `Begin` makes a LoginExchange of it
-    his messages come         `LoginExchange.step` answers each, until one is a Success, or it raises LoginRefused
+1. When a listener opens, `prepare` reads its settings once for each enabled mechanism, and returns a factory.
+2. When a client selects a mechanism, the factory creates a `SaslServer`.
+3. `SaslServer.step` handles each client message, until it returns `SaslSuccess` or raises `SaslAuthenticationError`.
 
-An exchange is a machine: it gets bytes and returns bytes, and waits for nothing. What takes longer than a millisecond it
-leaves to a worker thread. `pykbroker.api.login` moves them, bounds
-them, and gives the connection its principal. Each mechanism stands in a module of its own, which is imported when a listener
-offers it.
+A `SaslServer` does no I/O and never blocks: it leaves work of more than a millisecond to a worker thread.
+`pykbroker.api.login` transports the messages, enforces their limits and sets the connection's principal. Each mechanism
+has its own module, which is imported only if a listener enables it.
 """
 
 from __future__ import annotations
@@ -30,9 +29,11 @@ MAX_INLINE_BYTES = 8 * 1024  # A longer message is processed in a worker thread.
 
 
 class LoginRefused(Exception):
-    """The login has failed. The text goes to the client: it has no secret in it, and no hint whether the name exists.
+    """Authentication failed. The client gets the message, so it must reveal neither a secret nor whether the user
+    exists.
 
-    user: whom the client named, for the broker's log; empty if he did not come that far.
+    Attributes:
+        user: The name that the client gave, for the broker's log. It is empty if the client did not get that far.
     """
 
     def __init__(self, text: str, user: str = "") -> None:
@@ -41,8 +42,11 @@ class LoginRefused(Exception):
 
 
 class Success(NamedTuple):
-    """Who it is, and the mechanism's last message. expires_ms: wall clock, after which the login does not count; None: it
-    has no end of its own."""
+    """The authenticated principal and the mechanism's final message.
+
+    Attributes:
+        expires_ms: The Unix time at which the credential expires, or None if it never does.
+    """
 
     principal: Principal
     answer: bytes = b""
@@ -50,30 +54,32 @@ class Success(NamedTuple):
 
 
 class LoginExchange(Protocol):
-    """One login."""
+    """The server side of one SASL authentication."""
 
     def step(self, data: bytes) -> bytes | Success | Slow | Late:
-        """The answer to the client's next message. It may be called in a worker thread, never twice at once.
+        """Handle the client's next message. Raise `SaslAuthenticationError` if authentication fails.
 
-        Raises: LoginRefused.
+        It may be called in a worker thread, but never concurrently.
         """
 
 
 Slow = Callable[[], bytes | Success]
-"""Makes the answer, raises LoginRefused, and has to be called in a worker thread."""
+"""The rest of a step, which must be called in a worker thread."""
 
 Late = Awaitable[bytes | Success]
-"""The answer when something else has happened, such as the coming of keys. Raises: LoginRefused."""
+"""The rest of a step that waits for an event, such as a key refresh."""
 
 
 class LoginSurroundings(NamedTuple):
-    """What a mechanism gets of the broker and of the listener on which it is offered.
+    """What a mechanism needs from the broker and its listener.
 
-    settings: as they are in force for this mechanism on this listener. user: the settings of a user by his name, as they
-    stand in /config/users; they are those of the moment, and nothing has to be read for them. secret: bytes that every
-    broker of this cluster has, and nobody who has not logged in. token: a delegation token by its id; None when there is
-    none that still counts. start: runs an async function beside the logins, from when the broker serves until the mechanism
-    is no longer on offer by these settings.
+    Attributes:
+        settings: The effective settings of this mechanism on this listener.
+        user: Returns a user's current config from /config/users, without I/O.
+        secret: Returns bytes that all brokers of the cluster share, and that unauthenticated clients cannot learn.
+        token: Returns the credential of a delegation token by ID, or None if it is unknown or has expired.
+        start: Runs an async function in the background, from when the broker accepts clients until the mechanism is
+            disabled or reconfigured.
     """
 
     mechanism: str
@@ -86,7 +92,7 @@ class LoginSurroundings(NamedTuple):
 
 
 Begin = Callable[[], LoginExchange]
-"""Begins one login."""
+"""Creates the server for one authentication."""
 
 MECHANISMS = {
     "OAUTHBEARER": "pykbroker.server.security.oauthbearer",
@@ -94,14 +100,13 @@ MECHANISMS = {
     "SCRAM-SHA-256": "pykbroker.server.security.scram",
     "SCRAM-SHA-512": "pykbroker.server.security.scram",
 }
-"""Name -> the module with its `prepare(surroundings: LoginSurroundings) -> Begin`, which raises ConfigError when the
-settings lack something."""
+"""The module of each mechanism. Each module has a function like `prepare`."""
 
 
-def prepare(surroundings: LoginSurroundings) -> Begin:
-    """Raises: ConfigError."""
-    begin: Begin = import_module(MECHANISMS[surroundings.mechanism]).prepare(surroundings)
-    return begin
+def prepare(context: LoginSurroundings) -> Begin:
+    """Import and configure a mechanism. Raise ConfigError if its settings are invalid."""
+    factory: Begin = import_module(MECHANISMS[context.mechanism]).prepare(context)
+    return factory
 
 
 async def run_step(exchange: LoginExchange, data: bytes, threads: Threads) -> bytes | Success:
@@ -113,9 +118,9 @@ async def run_step(exchange: LoginExchange, data: bytes, threads: Threads) -> by
 
 
 def refuse_java_class(settings: ListenerSettings) -> None:
-    """For mechanisms that know no class which checks logins instead of them, but Kafka's own. Raises: ConfigError."""
+    """Raise ConfigError if the listener names a callback handler class other than Kafka's built-in ones."""
     name = "sasl.server.callback.handler.class"
-    given = settings.text(name)
-    if given and given not in PASSWORD_CHECKS:
-        fix = "this broker cannot load a Java class that checks logins; remove it, and give the users in Kafka's own way"
-        raise ConfigError(settings.name(name), given, fix)
+    handler_class = settings.text(name)
+    if handler_class and handler_class not in PASSWORD_CHECKS:
+        fix = "this broker cannot load a Java class that authenticates users; remove it, and use JAAS or SCRAM users"
+        raise ConfigError(settings.name(name), handler_class, fix)

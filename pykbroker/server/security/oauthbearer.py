@@ -1,17 +1,17 @@
-"""OAUTHBEARER: a login by a token that an identity provider has signed, a JWT (RFC 7628, KIP-768).
+"""The server side of SASL/OAUTHBEARER: authentication with a JWT that an identity provider signed (RFC 7628, KIP-768).
 
-    client   n,,^Aauth=Bearer TOKEN^Aname=value^A^A      ^A is the byte 1; the extensions mean nothing here
-    broker   nothing                                     he is in: the user is the token's claim `sub`
-       or    {"status":"invalid_token"}                  which the client answers by ^A alone, to hear why
+    client   n,,^Aauth=Bearer TOKEN^Aname=value^A^A      ^A is the byte 1; extensions are ignored
+    broker   (empty)                                     success: the user is the token's `sub` claim
+       or    {"status":"invalid_token"}                  the client replies with ^A and then gets the reason
 
-A token gets somebody in if a public key of the provider fits its signature, and it names the issuer and an audience that the
-settings expect, and it holds now. Each claim is believed only once the signature fits.
+A token is accepted if one of the provider's public keys verifies its signature, it has the expected issuer and
+audience, and it is valid now. No claim is trusted before the signature is verified.
 
-**Tokens without a signature.** Kafka takes them wherever no class of a validator is set, also if there is a JWKS URL: then
-anybody can come in as anybody. Here they are taken only where a listener's settings ask for them, and the log warns of it:
-by Kafka's validator of unsecured tokens, or an option of its login module (core/security/unsecured_tokens.py).
+Kafka accepts unsigned tokens whenever no validator class is set, even with a JWKS URL, so anyone can impersonate any
+user. We accept them, with a warning, only if the listener's settings ask for them: through Kafka's unsecured validator
+class or an option of its login module (core/security/unsecured_tokens.py).
 
-Kafka counterparts: OAuthBearerSaslServer, BrokerJwtValidator, OAuthBearerUnsecuredValidatorCallbackHandler.
+Kafka counterparts: OAuthBearerSaslServer, BrokerJwtValidator and OAuthBearerUnsecuredValidatorCallbackHandler.
 """
 
 from __future__ import annotations
@@ -52,44 +52,44 @@ MOST_KEYS_TRIED = 10
 
 
 class ClientMessage(NamedTuple):
-    """authzid: as whom he wants to be known; empty if he does not say."""
+    """The client's first message. `authzid` is the authorization ID, or empty if it sent none."""
 
     authzid: str
     token: str
 
 
 Check = Callable[[Jwt], None]
-"""Raises InvalidToken if the signature does not fit, UnknownKey if a key is missing."""
+"""Verifies a signature. It raises InvalidToken if that is wrong, and UnknownKey if no key matches."""
 
 
 class UnknownKey(InvalidToken):
-    """The provider may have it, and it has not been read yet."""
+    """No cached key matches the token, although the provider may have a newer one."""
 
 
 # -- the messages -----------------------------------------------------------------------------------------------------
 
 
 def parse_message(data: bytes) -> ClientMessage:
-    """Raises: LoginRefused."""
+    """Parse the client's first message. Raise `SaslAuthenticationError` if it is malformed."""
     try:
         head, separator, rest = data.decode("ascii").partition(SEPARATOR)
     except UnicodeDecodeError:
-        raise LoginRefused("this is no message of OAUTHBEARER") from None
+        raise LoginRefused("invalid OAUTHBEARER message") from None
     header = HEADER.fullmatch(head)
     if header is None or not separator or not rest.endswith(SEPARATOR):
-        raise LoginRefused("this is no message of OAUTHBEARER")
+        raise LoginRefused("invalid OAUTHBEARER message")
     pairs = rest[:-1]
     if pairs and not pairs.endswith(SEPARATOR):
-        raise LoginRefused("an extension has no end")
-    found: dict[str, str] = {}
+        raise LoginRefused("an OAUTHBEARER extension is not terminated")
+    extensions: dict[str, str] = {}
     for pair in pairs[:-1].split(SEPARATOR) if pairs else ():
         extension = EXTENSION.fullmatch(pair)
-        if extension is None or extension[1] in found:
-            raise LoginRefused("an extension is malformed, or there twice")
-        found[extension[1]] = extension[2]
-    bearer = BEARER.fullmatch(found.get("auth", ""))
+        if extension is None or extension[1] in extensions:
+            raise LoginRefused("an OAUTHBEARER extension is malformed or duplicated")
+        extensions[extension[1]] = extension[2]
+    bearer = BEARER.fullmatch(extensions.get("auth", ""))
     if bearer is None:
-        raise LoginRefused("there is no bearer token in it")
+        raise LoginRefused("the OAUTHBEARER message has no bearer token")
     return ClientMessage((header[1] or "").replace("=2C", ",").replace("=3D", "="), bearer[1])
 
 
@@ -97,7 +97,7 @@ def parse_message(data: bytes) -> ClientMessage:
 
 
 class SignatureCheck:
-    """By the provider's public keys."""
+    """Verifies token signatures with the provider's public keys."""
 
     def __init__(self, keys: ProvidersKeys) -> None:
         from jwt.algorithms import get_default_algorithms
@@ -112,28 +112,28 @@ class SignatureCheck:
     def __call__(self, token: Jwt) -> None:
         algorithm, key_id = token.header.get("alg"), token.header.get("kid")
         if not isinstance(algorithm, str) or algorithm not in self._verify:
-            raise InvalidToken("the token is not signed by a public key")
+            raise InvalidToken("the token is not signed with a supported public-key algorithm")
         if "crit" in token.header or not isinstance(key_id, str | None):
-            raise InvalidToken("the token's header asks for what is not known here")
+            raise InvalidToken("the token's header has a crit parameter or an invalid key ID")
         keys = self._keys.fitting(key_id, algorithm)
         if not keys:
-            raise UnknownKey("the identity provider has no key that the token names")
+            raise UnknownKey("no key of the identity provider matches the token")
         verify = self._verify[algorithm]
         if not any(verify(token.signed, key.public, token.signature) for key in keys[:MOST_KEYS_TRIED]):
-            raise InvalidToken("the token's signature does not fit")
+            raise InvalidToken("the token's signature is invalid")
 
 
 def check_unsecured(token: Jwt) -> None:
-    """Of tokens without a signature, which anybody can make. Raises: InvalidToken."""
+    """Raise InvalidToken unless the token is unsigned."""
     if token.header.get("alg") != "none" or token.signature:
-        raise InvalidToken("only tokens without a signature are taken here")
+        raise InvalidToken("this listener accepts only unsigned tokens")
 
 
-# -- the login --------------------------------------------------------------------------------------------------------
+# -- authentication ---------------------------------------------------------------------------------------------------
 
 
 class TokenExchange:
-    """One login. refresh: has the keys read anew, if that helps."""
+    """One OAUTHBEARER authentication. `refresh` reloads the provider's keys."""
 
     def __init__(
         self,
@@ -146,63 +146,64 @@ class TokenExchange:
         self._rules = rules
         self._now_ms = now_ms
         self._refresh = refresh
-        self._refusal: LoginRefused | None = None
+        self._error: LoginRefused | None = None
 
     def step(self, data: bytes) -> bytes | Success | Late:
-        """See `Exchange`."""
-        if self._refusal is not None:
-            raise self._refusal  # whatever the client says to it
+        if self._error is not None:
+            raise self._error  # Whatever the client replied to the error status.
         message = parse_message(data)
         token = None
         try:
             token = parse_jwt(message.token)
-            return self._judged(message, token)
+            return self._validate(message, token)
         except UnknownKey as error:
             assert token is not None
             return (
-                self._refused(error, token) if self._refresh is None else self._judged_later(message, token)
+                self._reject(error, token)
+                if self._refresh is None
+                else self._validate_after_refresh(message, token)
             )
         except InvalidToken as error:
-            return self._refused(error, token)
+            return self._reject(error, token)
 
-    async def _judged_later(self, message: ClientMessage, token: Jwt) -> bytes | Success:
-        """The provider may have changed its keys."""
+    async def _validate_after_refresh(self, message: ClientMessage, token: Jwt) -> bytes | Success:
+        """Refresh the keys, which the provider may have rotated, and validate the token again."""
         assert self._refresh is not None
         await self._refresh()
         try:
-            return self._judged(message, token)
+            return self._validate(message, token)
         except InvalidToken as error:
-            return self._refused(error, token)
+            return self._reject(error, token)
 
-    def _judged(self, message: ClientMessage, token: Jwt) -> Success:
-        """Raises: InvalidToken."""
+    def _validate(self, message: ClientMessage, token: Jwt) -> Success:
+        """Verify the signature and then the claims. Raise InvalidToken if either is invalid."""
         self._check(token)
         user, expires_ms = admitted(token.claims, self._rules, self._now_ms())
         if message.authzid not in ("", user):
-            raise InvalidToken(
-                "nobody can log in as somebody else: the authorization id is not the token's user"
-            )
+            raise InvalidToken("the authorization ID differs from the token's user")
         return Success(Principal("User", user), b"", expires_ms)
 
-    def _refused(self, error: InvalidToken, token: Jwt | None) -> bytes:
+    def _reject(self, error: InvalidToken, token: Jwt | None) -> bytes:
         user = None if token is None else token.claims.get(self._rules.user_claim)
-        self._refusal = LoginRefused(str(error), user if isinstance(user, str) else "")
+        self._error = LoginRefused(str(error), user if isinstance(user, str) else "")
         return INVALID
 
 
 # -- the settings -----------------------------------------------------------------------------------------------------
 
 
-def prepare(surroundings: LoginSurroundings) -> Begin:
-    """Raises: ConfigError."""
-    settings, clock = surroundings.settings, surroundings.world.clock
-    given, url = settings.text(CHECKED_BY), settings.text(KEYS_AT)
+def prepare(context: LoginSurroundings) -> Begin:
+    """Read the listener's OAUTHBEARER settings. Raise ConfigError if they are invalid."""
+    settings, clock = context.settings, context.world.clock
+    handler_class, url = settings.text(CHECKED_BY), settings.text(KEYS_AT)
     options = login_options(settings, OAUTH_MODULE)
-    if given == UNSECURED_TOKEN_CHECK or (not (given or url) and unsecured_tokens.asks_for_them(options)):
-        asking = settings.name(CHECKED_BY if given else JAAS)
+    if handler_class == UNSECURED_TOKEN_CHECK or (
+        not (handler_class or url) and unsecured_tokens.asks_for_them(options)
+    ):
+        setting = settings.name(CHECKED_BY if handler_class else JAAS)
         logger.warning(
-            "%s takes tokens without a signature: whoever reaches this listener can come in as anybody",
-            asking,
+            "%s enables unsigned OAUTHBEARER tokens: any client that reaches this listener can authenticate as any user",
+            setting,
         )
         rules = Rules(None, None, skew_of(settings), *claims_of(settings))
         try:
@@ -210,26 +211,26 @@ def prepare(surroundings: LoginSurroundings) -> Begin:
         except ValueError as error:
             raise ConfigError(settings.name(JAAS), "[hidden]", str(error)) from None
         return lambda: TokenExchange(check_unsecured, rules, clock.now_ms)
-    if given and given not in TOKEN_CHECKS:
-        fix = f"this broker cannot load a Java class that checks tokens; give {TOKEN_CHECKS[0]}, or nothing"
-        raise ConfigError(settings.name(CHECKED_BY), given, fix)
+    if handler_class and handler_class not in TOKEN_CHECKS:
+        fix = f"this broker cannot load a Java class that validates tokens; set {TOKEN_CHECKS[0]}, or remove the setting"
+        raise ConfigError(settings.name(CHECKED_BY), handler_class, fix)
     if not url:
         fix = (
-            "OAUTHBEARER needs the public keys of the identity provider: give their URL, or the path of a file as "
-            f"file:///PATH. For development, {CHECKED_BY}={UNSECURED_TOKEN_CHECK} takes tokens without a signature, as does"
+            "OAUTHBEARER needs the public keys of the identity provider: set their URL, or a file as file:///PATH."
+            f" For development, accept unsigned tokens with {CHECKED_BY}={UNSECURED_TOKEN_CHECK}, or with"
             f' {OAUTH_MODULE} required unsecuredLoginStringClaim_sub="NAME"; in {JAAS}'
         )
         raise ConfigError(settings.name(KEYS_AT), "", fix)
-    place = place_of(settings.name(KEYS_AT), url)
-    if place.scheme == "file" and not os.path.isfile(place.target):
+    location = place_of(settings.name(KEYS_AT), url)
+    if location.scheme == "file" and not os.path.isfile(location.target):
         raise ConfigError(settings.name(KEYS_AT), url, "there is no such file")
-    refreshing = Refreshing(
+    policy = Refreshing(
         settings.integer("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
         settings.integer("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
         settings.integer("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
     )
     trust = trust_of(options)
-    keys = ProvidersKeys(place, surroundings.world, refreshing, trust)
+    keys = ProvidersKeys(location, context.world, policy, trust)
     try:
         check = SignatureCheck(keys)
     except ImportError:
@@ -238,12 +239,14 @@ def prepare(surroundings: LoginSurroundings) -> Begin:
         fix = f"OAUTHBEARER needs PyJWT and cryptography: {to_add_extra('auth')}"
         raise ConfigError("sasl.enabled.mechanisms", "OAUTHBEARER", fix) from None
     rules = rules_of(settings)
-    surroundings.start(keys.run)
+    context.start(keys.run)
     return lambda: TokenExchange(check, rules, clock.now_ms, keys.refresh)
 
 
 def rules_of(settings: ListenerSettings) -> Rules:
-    """Of tokens with a signature. Raises: ConfigError."""
+    """Return the claim rules for signed tokens. Raise ConfigError if the issuer or audience is missing without an
+    opt-out.
+    """
     issuer, audiences = settings.text(ISSUER), settings.listing(AUDIENCE)
     for name, value, opt_out in (
         (ISSUER, issuer, "sasl.oauthbearer.allow.unverified.issuer"),
@@ -252,9 +255,11 @@ def rules_of(settings: ListenerSettings) -> Rules:
         if value:
             continue
         if not settings.boolean(opt_out):
-            fix = f"without it tokens get in that were made for others; give it, or {opt_out}=true"
+            fix = f"without it, tokens issued for other services are accepted; set it, or set {opt_out}=true"
             raise ConfigError(settings.name(name), "", fix)
-        logger.warning("%s=true: tokens get in that were made for others", settings.name(opt_out))
+        logger.warning(
+            "Accepting tokens that were issued for other services, because %s=true", settings.name(opt_out)
+        )
     return Rules(issuer or None, frozenset(audiences) or None, skew_of(settings), *claims_of(settings))
 
 
@@ -263,9 +268,9 @@ def skew_of(settings: ListenerSettings) -> float:
 
 
 def claims_of(settings: ListenerSettings) -> tuple[str, str]:
-    """Of the user and of the scope. Raises: ConfigError."""
+    """Return the names of the user claim and the scope claim. Raise ConfigError if one is blank."""
     names = "sasl.oauthbearer.sub.claim.name", "sasl.oauthbearer.scope.claim.name"
     user, scope = (settings.text(name) or "" for name in names)
     if not user.strip() or not scope.strip():
-        raise ConfigError(settings.name(names[0]), user, "give the name of a claim")
+        raise ConfigError(settings.name(names[0]), user, "set the name of a claim")
     return user, scope

@@ -1,7 +1,7 @@
-"""The ways to log in that one listener offers, as the settings have them now.
+"""The SASL mechanisms that are enabled on one listener.
 
-They are prepared before the broker opens its logs: a setting that lacks something ends the start at once. When a setting of
-logins changes later, the next login finds it; if it cannot be used, the ways stay as they were and the log says why.
+They are prepared before the broker opens its logs, so that invalid settings make startup fail at once. A later change
+applies to the next authentication. If it is invalid, the previous mechanisms stay, and the broker logs the reason.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Accounts(NamedTuple):
-    """Whoever may log in, as mechanisms see it (`LoginSurroundings`)."""
+    """The sources of credentials (see `MechanismContext`)."""
 
     user: Callable[[str], Mapping[str, str]]
     secret: Callable[[], bytes]
@@ -35,8 +35,12 @@ class Accounts(NamedTuple):
 
 
 class Ready(NamedTuple):
-    """A mechanism that is prepared. jaas: its settings that may change while a broker runs. tasks: what it does on the
-    side."""
+    """A prepared mechanism.
+
+    Attributes:
+        jaas: The sasl.jaas.config that it was prepared with, which can change at runtime.
+        tasks: The cancel scopes of its background tasks.
+    """
 
     jaas: str | None
     begin: Begin
@@ -44,55 +48,55 @@ class Ready(NamedTuple):
 
 
 class OfferedMechanisms:
-    """Of one listener. config: the settings in force."""
+    """The mechanisms of one listener. `config` returns the current settings."""
 
     def __init__(
-        self, listener: str, config: Callable[[], BrokerConfig], accounts: Accounts, world: World
+        self, listener: str, config: Callable[[], BrokerConfig], credentials: Accounts, world: World
     ) -> None:
-        """Raises: ConfigError."""
+        """Prepare the enabled mechanisms. Raise ConfigError if their settings are invalid."""
         self.listener = listener
         self._config = config
-        self._accounts = accounts
+        self._credentials = credentials
         self._world = world
-        self._seen = config()
-        self._ready: dict[str, Ready] = {}
-        self._waiting: list[tuple[Task, trio.CancelScope]] = []  # for the nursery
+        self._last_config = config()
+        self._prepared: dict[str, Ready] = {}
+        self._pending_tasks: list[tuple[Task, trio.CancelScope]] = []  # Until `run` opens the nursery.
         self._nursery: trio.Nursery | None = None
         self._prepare()
 
     async def run(self) -> None:
-        """What mechanisms do on the side, until cancelled."""
+        """Run the mechanisms' background tasks, until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
-            for task, scope in self._waiting:
+            for task, scope in self._pending_tasks:
                 nursery.start_soon(run_within, scope, task)
-            self._waiting.clear()
+            self._pending_tasks.clear()
             await trio.sleep_forever()
 
     @property
     def names(self) -> list[str]:
-        if self._seen is not self._config():
-            self._seen = self._config()
+        if self._last_config is not self._config():
+            self._last_config = self._config()
             try:
                 self._prepare()
             except ConfigError as error:
-                logger.error("listener %s: the ways to log in stay as they were: %s", self.listener, error)
-        return list(self._ready)
+                logger.error("Keeping the previous SASL mechanisms of listener %s: %s", self.listener, error)
+        return list(self._prepared)
 
     def begin(self, mechanism: str) -> LoginExchange:
-        """One login by one of `names`."""
-        return self._ready[mechanism].begin()
+        """Create the server for one authentication. `mechanism` must be in `names`."""
+        return self._prepared[mechanism].begin()
 
     def settings(self, mechanism: str | None = None) -> ListenerSettings:
-        """In force here."""
+        """Return the effective settings of this listener."""
         return ListenerSettings(self._config(), self.listener, mechanism)
 
     def problem(self, config: BrokerConfig) -> ConfigError | None:
-        """Why nobody could log in by these settings, or not by all of the mechanisms; None if they can be used."""
+        """Return the error that these settings would cause for any mechanism, or None if they are valid."""
         try:
-            for name in self._wanted(config):
-                if name not in self._ready or self._ready[name].jaas != self._jaas(config, name):
-                    self._begin_by(config, name, lambda _: None)
+            for name in self._enabled_names(config):
+                if name not in self._prepared or self._prepared[name].jaas != self._jaas(config, name):
+                    self._create_factory(config, name, lambda _: None)
         except ConfigError as error:
             return error
         return None
@@ -100,50 +104,52 @@ class OfferedMechanisms:
     def _jaas(self, config: BrokerConfig, mechanism: str) -> str | None:
         return ListenerSettings(config, self.listener, mechanism).text("sasl.jaas.config")
 
-    def _wanted(self, config: BrokerConfig) -> list[str]:
-        """The names of mechanisms. Raises: ConfigError."""
-        offered = ListenerSettings(config, self.listener)
-        names = offered.listing("sasl.enabled.mechanisms")
+    def _enabled_names(self, config: BrokerConfig) -> list[str]:
+        """Return sasl.enabled.mechanisms. Raise ConfigError if it is empty or has an unsupported one."""
+        settings = ListenerSettings(config, self.listener)
+        names = settings.listing("sasl.enabled.mechanisms")
         for name in names:
             if name not in MECHANISMS:
-                served = ", ".join(MECHANISMS)
-                fix = f"not served (listener {self.listener}); give one or more of {served}"
-                raise ConfigError(offered.name("sasl.enabled.mechanisms"), name, fix)
+                supported = ", ".join(MECHANISMS)
+                fix = f"not supported (listener {self.listener}); give one or more of {supported}"
+                raise ConfigError(settings.name("sasl.enabled.mechanisms"), name, fix)
         if not names:
-            fix = f"nobody could log in on listener {self.listener}; give for example SCRAM-SHA-256"
-            raise ConfigError(offered.name("sasl.enabled.mechanisms"), "", fix)
+            fix = f"no client could authenticate on listener {self.listener}; enable a mechanism such as SCRAM-SHA-256"
+            raise ConfigError(settings.name("sasl.enabled.mechanisms"), "", fix)
         return names
 
-    def _begin_by(self, config: BrokerConfig, name: str, start: Callable[[Task], None]) -> Begin:
-        """Raises: ConfigError."""
+    def _create_factory(self, config: BrokerConfig, name: str, start: Callable[[Task], None]) -> Begin:
         settings = ListenerSettings(config, self.listener, name)
-        return prepare(LoginSurroundings(name, settings, self._world, *self._accounts, start))
+        return prepare(LoginSurroundings(name, settings, self._world, *self._credentials, start))
 
     def _prepare(self) -> None:
-        """Raises: ConfigError."""
+        """Prepare new and changed mechanisms, and stop the tasks of replaced ones. Raise ConfigError if one is invalid."""
         config = self._config()
-        ready = {}
-        for name in self._wanted(config):
-            before, jaas = self._ready.get(name), self._jaas(config, name)
-            ready[name] = before if before is not None and before.jaas == jaas else self._made(config, name)
-        for name, before in self._ready.items():
-            if ready.get(name) is not before:
+        prepared = {}
+        for name in self._enabled_names(config):
+            before, jaas = self._prepared.get(name), self._jaas(config, name)
+            prepared[name] = (
+                before
+                if before is not None and before.jaas == jaas
+                else self._prepare_mechanism(config, name)
+            )
+        for name, before in self._prepared.items():
+            if prepared.get(name) is not before:
                 for task in before.tasks:
                     task.cancel()
-        self._ready = ready
+        self._prepared = prepared
 
-    def _made(self, config: BrokerConfig, name: str) -> Ready:
-        """Raises: ConfigError."""
+    def _prepare_mechanism(self, config: BrokerConfig, name: str) -> Ready:
         tasks: list[trio.CancelScope] = []
 
         def start(task: Task) -> None:
             tasks.append(trio.CancelScope())
             if self._nursery is None:
-                self._waiting.append((task, tasks[-1]))
+                self._pending_tasks.append((task, tasks[-1]))
             else:
                 self._nursery.start_soon(run_within, tasks[-1], task)
 
-        begin = self._begin_by(config, name, start)
+        begin = self._create_factory(config, name, start)
         return Ready(self._jaas(config, name), begin, tasks)
 
 

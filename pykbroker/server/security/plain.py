@@ -1,6 +1,8 @@
-"""PLAIN: a name and a password in one message (RFC 4616): AUTHORIZATION-ID NUL NAME NUL PASSWORD.
+"""The server side of SASL/PLAIN (RFC 4616), whose one message is AUTHORIZATION-ID NUL NAME NUL PASSWORD.
 
-The users stand in the listener's JAAS settings, as options user_NAME="PASSWORD" of Kafka's PlainLoginModule.
+The users are the options user_NAME="PASSWORD" of Kafka's PlainLoginModule in the listener's JAAS settings.
+
+Kafka counterpart: PlainSaslServer.
 """
 
 from __future__ import annotations
@@ -21,28 +23,28 @@ from pykbroker.server.security.mechanisms import (
 USER_PREFIX = "user_"
 
 
-def prepare(surroundings: LoginSurroundings) -> Begin:
-    settings = surroundings.settings
+def prepare(context: LoginSurroundings) -> Begin:
+    settings = context.settings
     refuse_java_class(settings)
     options = login_options(settings, PLAIN_MODULE)
-    key = surroundings.world.clock.random_bytes(32)
+    key = context.world.clock.random_bytes(32)
     users = {
         name.removeprefix(USER_PREFIX): hmac.digest(key, password.encode(), "sha256")
         for name, password in options.items()
         if name.startswith(USER_PREFIX) and password
     }
     if not users:
-        fix = f'PLAIN has no users; give {PLAIN_MODULE} required user_NAME="PASSWORD";'
+        fix = f'PLAIN has no users; set {PLAIN_MODULE} required user_NAME="PASSWORD";'
         raise ConfigError(settings.name("sasl.jaas.config"), "[hidden]", fix)
     exchange = PlainExchange(key, users)
     return lambda: exchange
 
 
 class PlainExchange:
-    """It remembers nothing, so one serves all logins.
+    """A stateless server, so one instance handles all authentications.
 
-    key: made at random. users: name -> the password's HMAC by that key: so a comparison takes the same time whatever is
-    compared, and no password is kept here.
+    `users` maps each name to the HMAC of its password under the random `key`. This makes comparisons take constant
+    time, and keeps no password in this object.
     """
 
     def __init__(self, key: bytes, users: dict[str, bytes]) -> None:
@@ -53,14 +55,14 @@ class PlainExchange:
         try:
             authzid, name, password = data.decode().split("\0")
         except ValueError:
-            raise LoginRefused("this is no message of PLAIN") from None
+            raise LoginRefused("invalid PLAIN message") from None
         if not name or not password:
-            raise LoginRefused("a name and a password are needed")
-        given = hmac.digest(self._key, password.encode(), "sha256")
-        is_right = hmac.compare_digest(given, self._users.get(name, self._key))
-        if not is_right:
+            raise LoginRefused("the user name or the password is empty")
+        digest = hmac.digest(self._key, password.encode(), "sha256")
+        is_valid = hmac.compare_digest(digest, self._users.get(name, self._key))
+        if not is_valid:
             raise LoginRefused("the user or the password is wrong", name)
         if authzid not in ("", name):
-            text = "nobody can log in as somebody else: the authorization id is not the user's name"
+            text = "the authorization ID differs from the user name"
             raise LoginRefused(text, name)
         return Success(Principal("User", name))

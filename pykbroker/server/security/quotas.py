@@ -1,11 +1,14 @@
-"""The quotas that are in force on this broker, and what each client has used of them.
+"""Tracks each client's quota usage on this broker, and computes how long to throttle it.
 
-Theory of operation. A client is a user with a client id. It has an account, with the quota of each kind that applies to it,
-and with what was used of that; who share a quota share the latter (core/security/quotas.py). When quotas change, an account
-is looked up anew at its next use, and what was used stays.
+A client is a user with a client ID. Its `ClientAccount` has the quota of each type that applies to it, and the usage.
+Clients that share a quota also share the usage (core/security/quotas.py). After quotas change, an account is refreshed
+at its next use, and keeps its usage.
 
-A client can name itself otherwise in each request. So an account is forgotten (recent.py) when it was not used while
-MOST_CLIENTS others were, or for longer than quotas look back. With the latter nothing is lost: its windows are empty.
+A client can send a new client ID with every request. So an account is dropped (recent.py) once MAX_CLIENTS others have
+been used since, or once it has been idle for longer than the quota windows. The latter loses nothing, because its
+windows are empty by then.
+
+Kafka counterparts: ClientQuotaManager and ControllerMutationQuotaManager.
 """
 
 from __future__ import annotations
@@ -34,24 +37,26 @@ if TYPE_CHECKING:
 
 MOST_CLIENTS = 5_000
 SHORTEST_MEMORY_MS = 60_000
-LONGEST_ID = 256  # characters; longer ones are known by their hash
-SMALLEST = 0.001  # Kafka 3.9 stores a quota of 0, by which nothing could be divided
+LONGEST_ID = 256  # Longer client IDs are truncated and get a hash appended.
+SMALLEST = 0.001  # Kafka 3.9 can store a quota of 0, which would cause a division by zero.
 
 T = TypeVar("T", Rate, Purse)
 
 
 def windows_of(config: BrokerConfig) -> tuple[Windows, Windows]:
-    """Of rates, and of changes of topics."""
+    """Return the windows for rate quotas and for the controller mutation quota."""
     number, seconds = config.integer("quota.window.num"), config.integer("quota.window.size.seconds")
-    changes = config.integer("controller.quota.window.num")
-    changes_seconds = config.integer("controller.quota.window.size.seconds")
-    return Windows(number, 1000 * seconds), Windows(changes, 1000 * changes_seconds)
+    mutation_number = config.integer("controller.quota.window.num")
+    mutation_seconds = config.integer("controller.quota.window.size.seconds")
+    return Windows(number, 1000 * seconds), Windows(mutation_number, 1000 * mutation_seconds)
 
 
 class Bound:
-    """A quota on what is used all the time, for one client. Amounts are in its units, times monotonic milliseconds.
+    """One client's byte rate or request rate quota. Amounts are in the quota's unit, and times in monotonic
+    milliseconds.
 
-    most_at_once: more than that is too much, even if nothing else was used.
+    Attributes:
+        max_burst: The largest amount that an idle client can use at once without being throttled.
     """
 
     __slots__ = ("_limit", "_rate", "most_at_once")
@@ -62,37 +67,40 @@ class Bound:
         self.most_at_once = limit * (windows.number - 1) * windows.length_ms / 1000
 
     def use(self, amount: float, now_ms: int) -> int:
-        """How long the client has to wait now."""
-        # The first is nearly always so: whenever it was used, it is within the quota.
+        """Record usage, and return the throttle time in milliseconds."""
+        # Nearly always the total is within `max_burst`, and so within the quota whenever it was used.
         return 0 if self._rate.record(amount, now_ms) <= self.most_at_once else self.wait_ms(0, now_ms)
 
     def record(self, amount: float, now_ms: int) -> None:
         self._rate.record(amount, now_ms)
 
-    def wait_ms(self, more: float, now_ms: int) -> int:
-        """Before so much may be used; 0: now."""
-        return self._rate.wait_ms(self._limit, now_ms, more)
+    def wait_ms(self, extra: float, now_ms: int) -> int:
+        """Return the throttle time before `extra` more may be used, or 0."""
+        return self._rate.wait_ms(self._limit, now_ms, extra)
 
 
 class Allowance:
-    """A quota on what is done many at once, for one client."""
+    """One client's controller mutation quota, which allows bursts (KIP-599)."""
 
-    __slots__ = ("_limit", "_purse")
+    __slots__ = ("_bucket", "_limit")
 
-    def __init__(self, limit: float, purse: Purse) -> None:
+    def __init__(self, limit: float, bucket: Purse) -> None:
         self._limit = limit
-        self._purse = purse
+        self._bucket = bucket
 
     def spend(self, amount: float, now_ms: int) -> None:
-        self._purse.spend(amount, self._limit, now_ms)
+        self._bucket.spend(amount, self._limit, now_ms)
 
     def wait_ms(self, now_ms: int) -> int:
-        """Before anything may be done; 0: now."""
-        return self._purse.wait_ms(self._limit, now_ms)
+        """Return the throttle time before the next mutation is allowed, or 0."""
+        return self._bucket.wait_ms(self._limit, now_ms)
 
 
 class Account:
-    """Of one user with one client id. None: there is no quota of that kind. version: of the quotas that it was made of."""
+    """The quotas of one user and client ID, or None for each type that has none.
+
+    `version` is that of the `ClientQuotas` from which they were resolved.
+    """
 
     __slots__ = ("fetch", "mutation", "produce", "request", "version")
 
@@ -105,37 +113,37 @@ class Account:
 
 
 class ClientQuotas:
-    """windows: of rates. mutation_windows: of changes of topics. version: grows with each change of a quota."""
+    """All client quotas on this broker. `version` increases with every change to them."""
 
     def __init__(self, windows: Windows, mutation_windows: Windows) -> None:
         self.windows = windows
         self._mutation_windows = mutation_windows
         self.version = 0
-        self._limits: dict[str, dict[Whom, float]] = {kind: {} for kind in OF_CLIENTS}
-        memory_ms = max(SHORTEST_MEMORY_MS, windows.total_ms, mutation_windows.total_ms)
-        self._accounts: Recent[tuple[str, str], Account] = Recent(Account, MOST_CLIENTS, memory_ms)
-        # As long as an account has them.
+        self._limits: dict[str, dict[Whom, float]] = {quota_type: {} for quota_type in OF_CLIENTS}
+        retention_ms = max(SHORTEST_MEMORY_MS, windows.total_ms, mutation_windows.total_ms)
+        self._accounts: Recent[tuple[str, str], Account] = Recent(Account, MOST_CLIENTS, retention_ms)
+        # Shared usage, kept only while an account refers to it.
         self._rates: WeakValueDictionary[tuple[str, Whom], Rate] = WeakValueDictionary()
-        self._purses: WeakValueDictionary[tuple[str, Whom], Purse] = WeakValueDictionary()
+        self._buckets: WeakValueDictionary[tuple[str, Whom], Purse] = WeakValueDictionary()
 
     @property
     def are_set(self) -> bool:
-        """On anybody."""
+        """Whether any quota is configured."""
         return any(self._limits.values())
 
     def put(self, path: str, config: Mapping[str, str]) -> None:
-        """path: of the entity on which this is set now, below /config."""
+        """Apply the new config of the entity at `path` below /config."""
         entity = entity_at(path)
         if entity is None or not (USER in entity or CLIENT_ID in entity):
             return
-        whom = named(entity, USER), named(entity, CLIENT_ID)
+        key = named(entity, USER), named(entity, CLIENT_ID)
         quotas = quotas_in(config)
-        for kind, limits in self._limits.items():
-            limit = quotas.get(kind, math.nan)
+        for quota_type, limits in self._limits.items():
+            limit = quotas.get(quota_type, math.nan)
             if math.isnan(limit):
-                limits.pop(whom, None)
+                limits.pop(key, None)
             else:
-                limits[whom] = max(limit, SMALLEST)
+                limits[key] = max(limit, SMALLEST)
         self.version += 1
 
     def account(self, user: str, client_id: str, now_ms: int) -> Account:
@@ -143,48 +151,48 @@ class ClientQuotas:
             client_id = short(client_id)
         account = self._accounts.of((user, client_id), now_ms)
         if account.version != self.version:
-            self._look_up(account, user, client_id)
+            self._resolve(account, user, client_id)
         return account
 
-    def _look_up(self, account: Account, user: str, client_id: str) -> None:
-        account.produce = self._bound(PRODUCE, user, client_id)
-        account.fetch = self._bound(FETCH, user, client_id)
-        account.request = self._bound(REQUEST, user, client_id)
-        found = quota_of(self._limits[MUTATION], user, client_id)
-        if found is None:
+    def _resolve(self, account: Account, user: str, client_id: str) -> None:
+        account.produce = self._rate_quota(PRODUCE, user, client_id)
+        account.fetch = self._rate_quota(FETCH, user, client_id)
+        account.request = self._rate_quota(REQUEST, user, client_id)
+        resolved = quota_of(self._limits[MUTATION], user, client_id)
+        if resolved is None:
             account.mutation = None
         else:
-            purse = shared(self._purses, (MUTATION, found.sharers), Purse, self._mutation_windows)
-            account.mutation = Allowance(found.limit, purse)
+            bucket = shared(self._buckets, (MUTATION, resolved.sharers), Purse, self._mutation_windows)
+            account.mutation = Allowance(resolved.limit, bucket)
         account.version = self.version
 
-    def _bound(self, kind: str, user: str, client_id: str) -> Bound | None:
-        found = quota_of(self._limits[kind], user, client_id)
-        if found is None:
+    def _rate_quota(self, quota_type: str, user: str, client_id: str) -> Bound | None:
+        resolved = quota_of(self._limits[quota_type], user, client_id)
+        if resolved is None:
             return None
-        rate = shared(self._rates, (kind, found.sharers), Rate, self.windows)
-        return Bound(found.limit, rate, self.windows)
+        rate = shared(self._rates, (quota_type, resolved.sharers), Rate, self.windows)
+        return Bound(resolved.limit, rate, self.windows)
 
 
 def shared(
-    known: WeakValueDictionary[tuple[str, Whom], T],
+    cache: WeakValueDictionary[tuple[str, Whom], T],
     key: tuple[str, Whom],
     make: Callable[[Windows], T],
     windows: Windows,
 ) -> T:
-    found = known.get(key)
-    if found is None:
-        found = known[key] = make(windows)
-    return found
+    usage = cache.get(key)
+    if usage is None:
+        usage = cache[key] = make(windows)
+    return usage
 
 
-def named(entity: Mapping[str, str | None], kind: str) -> Name:
-    if kind not in entity:
+def named(entity: Mapping[str, str | None], entity_type: str) -> Name:
+    if entity_type not in entity:
         return ALL
-    name = entity[kind]
-    return DEFAULT if name is None else short(name) if kind == CLIENT_ID else name
+    name = entity[entity_type]
+    return DEFAULT if name is None else short(name) if entity_type == CLIENT_ID else name
 
 
 def short(client_id: str) -> str:
-    """The same for the same id, and never long: a client can make up thousands of them."""
+    """Return a stable key of bounded length for a client ID, because a client can invent thousands of long ones."""
     return client_id if len(client_id) <= LONGEST_ID else f"{client_id[:LONGEST_ID]} {hash(client_id)}"

@@ -1,7 +1,7 @@
-"""What is known of those who were heard of lately, however many names they make up.
+"""A bounded cache of recently used entries, for keys that clients can invent without limit.
 
-There are two generations. Who is asked for is in the younger one; when that is full, or old, it becomes the older one, and
-what had been that is forgotten. So nothing has to be sorted or looked through.
+It has two generations. A lookup moves its entry into the young one. When that is full or has reached its age, it
+replaces the old one, whose entries are dropped. So eviction needs no sorting or scanning.
 """
 
 from __future__ import annotations
@@ -14,26 +14,31 @@ V = TypeVar("V")
 
 
 class Recent(Generic[K, V]):
-    """make: what is known of somebody new. most: in each generation. memory_ms: for how long everybody is remembered, unless
-    there are too many."""
+    """A two-generation cache.
 
-    def __init__(self, make: Callable[[], V], most: int, memory_ms: int) -> None:
+    Args:
+        make: Creates the value for a new key.
+        max_size: The limit for each generation.
+        retention_ms: How long an unused entry is kept at least, unless the cache is full.
+    """
+
+    def __init__(self, make: Callable[[], V], max_size: int, retention_ms: int) -> None:
         self._make = make
-        self._most = most
-        self._memory_ms = memory_ms
-        self._ages_at_ms = 0
+        self._max_size = max_size
+        self._retention_ms = retention_ms
+        self._rotate_at_ms = 0
         self._younger: dict[K, V] = {}
         self._older: dict[K, V] = {}
 
-    def of(self, who: K, now_ms: int) -> V:
-        known = self._younger.get(who)
-        if known is not None and now_ms < self._ages_at_ms:
-            return known
-        if now_ms >= self._ages_at_ms or len(self._younger) >= self._most:
+    def of(self, key: K, now_ms: int) -> V:
+        value = self._younger.get(key)
+        if value is not None and now_ms < self._rotate_at_ms:
+            return value
+        if now_ms >= self._rotate_at_ms or len(self._younger) >= self._max_size:
             self._older, self._younger = self._younger, {}
-            self._ages_at_ms = now_ms + self._memory_ms
-        known = self._younger[who] = self._older.pop(who) if who in self._older else self._make()
-        return known
+            self._rotate_at_ms = now_ms + self._retention_ms
+        value = self._younger[key] = self._older.pop(key) if key in self._older else self._make()
+        return value
 
     def __len__(self) -> int:
         return len(self._younger) + len(self._older)

@@ -1,10 +1,10 @@
-"""The delegation tokens of the cluster, on one broker: making, changing and forgetting them, and logging in with them.
+"""Creates, renews, expires and looks up the cluster's delegation tokens on one broker.
 
-They stand in the znodes; every broker has all of them in memory, and hears of each change by a notification
-(server/cluster/notifications.py). Any broker may change a token: it writes the znode in the version that it has read, so
-nothing that another one has written in between is lost. The controller deletes what has expired.
+The tokens are stored in znodes. Every broker caches all of them and learns of changes through notifications
+(server/cluster/notifications.py). Any broker may change a token. Its write is conditional on the znode version that it
+read, so no concurrent update is lost. The controller deletes expired tokens.
 
-What a token may do and for how long is decided in core/security/tokens.py.
+core/security/tokens.py has the rules. Kafka counterparts: DelegationTokenManagerZk and DelegationTokenCache.
 """
 
 from __future__ import annotations
@@ -38,22 +38,27 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-MOST_OF_ONE = 10_000
-"""Tokens that one user can have made at a time: all brokers keep them in memory."""
+MAX_TOKENS_PER_REQUESTER = 10_000
+"""The limit exists because every broker keeps all tokens in memory."""
 MOST_RENEWERS = 1_000
 RETRY_S = 0.5
 MOMENT_S = 0.01
 
 
 def tokens_with(key: str, config: BrokerConfig, store: Store, clock: Clock) -> DelegationTokens:
-    longest_ms = config.integer("delegation.token.max.lifetime.ms")
+    max_lifetime_ms = config.integer("delegation.token.max.lifetime.ms")
     period_ms = config.integer("delegation.token.expiry.time.ms")
     interval_ms = config.integer("delegation.token.expiry.check.interval.ms")
-    return DelegationTokens(store, clock, key.encode(), Lifetimes(longest_ms, period_ms), interval_ms)
+    return DelegationTokens(store, clock, key.encode(), Lifetimes(max_lifetime_ms, period_ms), interval_ms)
 
 
 class DelegationTokens:
-    """key: of which the secrets are made, the same on all brokers. interval_ms: between two looks for expired ones."""
+    """The token cache and operations of one broker.
+
+    Args:
+        key: The key from which secrets are derived. It must be the same on all brokers.
+        interval_ms: The interval between checks for expired tokens.
+    """
 
     def __init__(
         self, store: Store, clock: Clock, key: bytes, lifetimes: Lifetimes, interval_ms: int
@@ -66,10 +71,10 @@ class DelegationTokens:
         self._unreadable = UnreadableZnodes()
         self._notifications = Notifications(store, tokens.CHANGE_PREFIX, clock)
         self._tokens: dict[str, Token] = {}
-        self._ids: dict[bytes, str] = {}  # by the hash of the secret
-        self._made: Counter[Principal] = Counter()  # by who has asked for them
+        self._ids: dict[bytes, str] = {}  # By the hash of the secret.
+        self._count_by_requester: Counter[Principal] = Counter()
 
-    # -- what is known
+    # -- lookups
 
     def __iter__(self) -> Iterator[Token]:
         return iter(self._tokens.values())
@@ -78,25 +83,25 @@ class DelegationTokens:
         return tokens.secret_of(token.id, self._key)
 
     def login(self, token_id: str) -> TokenLogin | None:
-        """None: there is no such token, or it does not hold any more."""
+        """Return the credential for authenticating with a token, or None if it is unknown or has expired."""
         token = self._tokens.get(token_id)
         if token is None or not token.holds(self._clock.now_ms()):
             return None
         owner = token.owner._replace(by_token=True)
         return TokenLogin(owner, tokens.password_of(self.secret(token)), token.expires_ms)
 
-    # -- what clients ask for
+    # -- client requests
 
     async def create(
         self, owner: Principal, requester: Principal, renewers: Sequence[Principal], lifetime_ms: int
     ) -> Token:
-        """lifetime_ms: see `new_token`. Raises: ApiError."""
+        """Create and store a token (see `new_token`). Raise ApiError on failure."""
         if len(renewers) > MOST_RENEWERS:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"A token has at most {MOST_RENEWERS} renewers.")
-        if self._made[requester] >= MOST_OF_ONE:
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"A token may have at most {MOST_RENEWERS} renewers.")
+        if self._count_by_requester[requester] >= MAX_TOKENS_PER_REQUESTER:
             raise ApiError(
                 ErrorCode.POLICY_VIOLATION,
-                f"{requester} has made {MOST_OF_ONE} tokens that hold still: let some of them expire.",
+                f"{requester} already has the maximum of {MAX_TOKENS_PER_REQUESTER} delegation tokens; expire some of them.",
             )
         token_id = format_uuid(random_uuid(self._clock))
         now_ms = self._clock.now_ms()
@@ -104,36 +109,36 @@ class DelegationTokens:
         try:
             with trio.CancelScope(shield=True):
                 await self._write(token_id, Create(tokens.token_path(token_id), tokens.format_token(token)))
-                self._take(token_id, token)
+                self._update_cache(token_id, token)
         except ZkError as error:
             raise told(error) from error
-        logger.info("%s has made the delegation token %s of %s", requester, token_id, owner)
+        logger.info("Created delegation token %s for %s at the request of %s", token_id, owner, requester)
         return token
 
-    async def renew(self, who: Principal, secret: bytes, period_ms: int) -> int:
-        """Returns when it now expires. period_ms: see `renewed`. Raises: ApiError."""
+    async def renew(self, caller: Principal, secret: bytes, period_ms: int) -> int:
+        """Renew a token (see `renew_token`) and return its new expiry time. Raise ApiError on failure."""
         now_ms = self._clock.now_ms()
-        after = await self._change(
-            secret, lambda token: tokens.renewed(token, who, now_ms, period_ms, self._lifetimes)
+        after = await self._update(
+            secret, lambda token: tokens.renewed(token, caller, now_ms, period_ms, self._lifetimes)
         )
         assert after is not None
         return after.expires_ms
 
-    async def expire(self, who: Principal, secret: bytes, period_ms: int) -> int:
-        """The same. period_ms: see `shortened`."""
+    async def expire(self, caller: Principal, secret: bytes, period_ms: int) -> int:
+        """Expire a token (see `expire_token`) and return its new expiry time. Raise ApiError on failure."""
         now_ms = self._clock.now_ms()
-        after = await self._change(secret, lambda token: tokens.shortened(token, who, now_ms, period_ms))
+        after = await self._update(secret, lambda token: tokens.shortened(token, caller, now_ms, period_ms))
         return now_ms if after is None else after.expires_ms
 
-    async def _change(self, secret: bytes, changed: Callable[[Token], Token | None]) -> Token | None:
-        """The token with that secret, as `changed` makes it of what stands in the znode; None: it is deleted."""
+    async def _update(self, secret: bytes, update: Callable[[Token], Token | None]) -> Token | None:
+        """Apply `update` to the stored token with this secret, and return the result. None deletes the token."""
         token_id = self._ids.get(hash_of(secret)) or await self._look_up(secret)
         while True:
             try:
-                token, version = await self._stored(token_id)
+                token, version = await self._read(token_id)
                 if token is None:
                     raise ApiError(ErrorCode.DELEGATION_TOKEN_NOT_FOUND)
-                after = changed(token)
+                after = update(token)
                 path = tokens.token_path(token_id)
                 with trio.CancelScope(shield=True):
                     await self._write(
@@ -142,24 +147,24 @@ class DelegationTokens:
                         if after is None
                         else SetData(path, tokens.format_token(after), version),
                     )
-                    self._take(token_id, after)
+                    self._update_cache(token_id, after)
             except (BadVersion, NoNode):
-                continue  # another broker has changed it in between
+                continue  # Another broker changed it concurrently.
             except ZkError as error:
                 raise told(error) from error
             logger.info(
-                "the delegation token %s of %s %s",
+                "Delegation token %s of %s %s",
                 token_id,
                 token.owner,
-                "is deleted" if after is None else f"expires at {after.expires_ms}",
+                "was deleted" if after is None else f"now expires at {after.expires_ms}",
             )
             return after
 
     async def _look_up(self, secret: bytes) -> str:
-        """The id of a token that this broker has not heard of yet. Raises: ApiError."""
+        """Search the store for a token that is not cached yet, and return its ID. Raise ApiError if there is none."""
         try:
             await self._store.sync(tokens.TOKENS)
-            await self._read(set(await children(self._store, tokens.TOKENS)) - self._tokens.keys())
+            await self._reload(set(await children(self._store, tokens.TOKENS)) - self._tokens.keys())
         except ZkError as error:
             raise told(error) from error
         token_id = self._ids.get(hash_of(secret))
@@ -168,44 +173,48 @@ class DelegationTokens:
         return token_id
 
     async def _write(self, token_id: str, step: Step) -> None:
-        """With the notification. Raises: ZkError, the step's own for that."""
+        """Write the step together with its change notification. Raise the ZkError of the step that fails."""
         await self._notifications.tidy()
         try:
             await self._store.multi([step, self._notifications.create(token_id.encode())])
         except MultiError as error:
             raise error.error from error
 
-    # -- what others do
+    # -- changes by other brokers
 
     async def run(self, registered: Callable[[], Awaitable[None]], is_controller: Callable[[], bool]) -> None:
-        """Until cancelled. registered: returns when this broker is, in the session of now."""
+        """Watch for changes and delete expired tokens, until cancelled.
+
+        `registered` waits until the broker is registered in the current store session.
+        """
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_following, registered)
-            nursery.start_soon(self._forget_expired, is_controller)
+            nursery.start_soon(self._watch_changes, registered)
+            nursery.start_soon(self._delete_expired, is_controller)
 
     async def load(self) -> None:
-        """Know all that are there. Raises: ZkError."""
+        """Load all tokens. Raise ZkError if the store fails."""
         await self._store.ensure_paths((tokens.TOKENS, tokens.CHANGES))
-        await self._read({*await children(self._store, tokens.TOKENS), *self._tokens})
+        await self._reload({*await children(self._store, tokens.TOKENS), *self._tokens})
 
-    async def _keep_following(self, registered: Callable[[], Awaitable[None]]) -> None:
-        """Take in what any broker changes, in each session anew."""
+    async def _watch_changes(self, registered: Callable[[], Awaitable[None]]) -> None:
+        """Apply the changes of all brokers, reloading all tokens in each new store session."""
         while True:
             await registered()
             try:
                 await self.load()
-                await self._notifications.follow(self._hear)
+                await self._notifications.follow(self._on_notifications)
             except ZkError as error:
                 if not self._store.closed:
-                    logger.warning("changes of delegation tokens cannot be followed now: %s", error)
+                    logger.warning("Cannot watch for delegation token changes; will retry: %s", error)
                     await trio.sleep(RETRY_S)
-                await trio.sleep(MOMENT_S)  # the broker may stop, and then there is no other session
+                # The broker may be stopping, in which case no new session follows.
+                await trio.sleep(MOMENT_S)
 
-    async def _hear(self, notifications: Sequence[str]) -> None:
-        await self._read({each for each in await each_of(notifications, self._named) if each})
+    async def _on_notifications(self, notifications: Sequence[str]) -> None:
+        await self._reload({each for each in await each_of(notifications, self._changed_token_id) if each})
 
-    async def _named(self, notification: str) -> str:
-        """The id in it; empty if it is gone or holds none."""
+    async def _changed_token_id(self, notification: str) -> str:
+        """Return the token ID in a notification, or "" if the notification is gone or invalid."""
         try:
             data, _ = await self._store.get(notification)
         except NoNode:
@@ -213,13 +222,13 @@ class DelegationTokens:
         text = (data or b"").decode(errors="replace")
         return text if tokens.is_id(text) else ""
 
-    async def _read(self, ids: Iterable[str]) -> None:
+    async def _reload(self, ids: Iterable[str]) -> None:
         names = list(ids)
-        for token_id, (token, _) in zip(names, await each_of(names, self._stored), strict=True):
-            self._take(token_id, token)
+        for token_id, (token, _) in zip(names, await each_of(names, self._read), strict=True):
+            self._update_cache(token_id, token)
 
-    async def _stored(self, token_id: str) -> tuple[Token | None, int]:
-        """With its znode's version; None: it is gone, or cannot be read. Raises: ZkError."""
+    async def _read(self, token_id: str) -> tuple[Token | None, int]:
+        """Read a token and its znode version. The token is None if it is missing or malformed."""
         try:
             data, stat = await self._store.get(tokens.token_path(token_id))
         except NoNode:
@@ -227,27 +236,27 @@ class DelegationTokens:
         try:
             return tokens.parse_token(token_id, data), stat.version
         except MalformedZnode as error:
-            self._unreadable.tell(error, "nobody can log in with that token; delete the znode")
+            self._unreadable.tell(error, "the token cannot be used to authenticate; delete the znode")
             return None, stat.version
 
-    def _take(self, token_id: str, token: Token | None) -> None:
-        """As it is from now on."""
-        known = self._tokens.pop(token_id, None)
-        if known is not None:
-            self._made[known.requester] -= 1
-            if not self._made[known.requester]:
-                del self._made[known.requester]
+    def _update_cache(self, token_id: str, token: Token | None) -> None:
+        """Cache a token, or remove it if `token` is None."""
+        previous = self._tokens.pop(token_id, None)
+        if previous is not None:
+            self._count_by_requester[previous.requester] -= 1
+            if not self._count_by_requester[previous.requester]:
+                del self._count_by_requester[previous.requester]
         secret = hash_of(tokens.secret_of(token_id, self._key))
         if token is None:
             self._ids.pop(secret, None)
             return
         self._tokens[token_id] = token
         self._ids[secret] = token_id
-        self._made[token.requester] += 1
+        self._count_by_requester[token.requester] += 1
 
-    # -- time
+    # -- expiration
 
-    async def _forget_expired(self, is_controller: Callable[[], bool]) -> None:
+    async def _delete_expired(self, is_controller: Callable[[], bool]) -> None:
         while True:
             await trio.sleep(self._interval_ms / 1000)
             now_ms = self._clock.now_ms()
@@ -256,32 +265,30 @@ class DelegationTokens:
                 continue
             try:
                 for token_id in expired:
-                    await self._forget(token_id)
+                    await self._delete_if_expired(token_id)
             except ZkError as error:
-                logger.warning("expired delegation tokens cannot be deleted now: %s", error)
+                logger.warning("Cannot delete expired delegation tokens; will retry: %s", error)
 
-    async def _forget(self, token_id: str) -> None:
-        """If it has expired, also by what stands in the znode. Raises: ZkError."""
-        token, version = await self._stored(token_id)
+    async def _delete_if_expired(self, token_id: str) -> None:
+        """Delete a token if its znode confirms that it has expired."""
+        token, version = await self._read(token_id)
         if token is not None:
             if token.holds(self._clock.now_ms()):
-                self._take(token_id, token)
+                self._update_cache(token_id, token)
                 return
             try:
                 await self._write(token_id, Delete(tokens.token_path(token_id), version))
             except (BadVersion, NoNode):
-                return  # its notification tells
-            logger.info("the delegation token %s of %s has expired", token_id, token.owner)
-        self._take(token_id, None)
+                return  # The notification of that change updates the cache.
+            logger.info("Deleted the expired delegation token %s of %s", token_id, token.owner)
+        self._update_cache(token_id, None)
 
 
 def hash_of(secret: bytes) -> bytes:
-    """Secrets are looked up by it, so that the time that this takes tells nothing of them."""
+    """Return the lookup key for a secret. Hashing keeps the lookup time from revealing anything about secrets."""
     return sha256(secret).digest()
 
 
 def told(error: ZkError) -> ApiError:
-    """What a client is told of a failure of the store; it tries again."""
-    return ApiError(
-        ErrorCode.KAFKA_STORAGE_ERROR, f"The store could not be read or written: {error}. Try again."
-    )
+    """Convert a failure of the metadata store to a retriable error for the client."""
+    return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"Cannot access the metadata store: {error}. Try again.")

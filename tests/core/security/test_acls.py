@@ -89,7 +89,7 @@ def may(model: Model, principal: str, host: str, operation: int, kind: int, name
 
 
 @given(changes)
-def test_what_is_added_and_removed_is_what_a_set_holds(what: list[tuple[bool, Pattern, list[Entry]]]) -> None:
+def test_additions_and_removals_match_a_set_model(what: list[tuple[bool, Pattern, list[Entry]]]) -> None:
     """Removing one ACL takes no other along."""
     acls, model = changed(what)
     assert {(pattern, entry) for pattern, rows in acls.find(Filter()) for entry in rows} == model
@@ -101,12 +101,12 @@ def test_what_is_added_and_removed_is_what_a_set_holds(what: list[tuple[bool, Pa
     st.sampled_from(PRINCIPALS[:2]),
     st.sampled_from(HOSTS[:2]),
 )
-def test_a_decision_is_what_all_acls_say_together(
+def test_decision_combines_all_matching_acls(
     what: list[tuple[bool, Pattern, list[Entry]]], name: str, principal: str, host: str
 ) -> None:  # fmt: skip
     acls, model = changed(what)
     for open_to_all in (False, True):
-        decisions = Decisions(acls, open=open_to_all)
+        decisions = Decisions(acls, allow_if_no_acl=open_to_all)
         for operation in AclOperation:
             said = may(model, principal, host, operation, TOPIC, name)
             expected = open_to_all if said is None else said
@@ -114,7 +114,7 @@ def test_a_decision_is_what_all_acls_say_together(
 
 
 @given(changes, st.sampled_from(PRINCIPALS[:2]), st.booleans())
-def test_some_resource_of_a_kind(
+def test_authorization_on_any_resource_of_a_type(
     what: list[tuple[bool, Pattern, list[Entry]]], principal: str, open_to_all: bool
 ) -> None:
     """There is one that he may write to, whether it exists or not. Names of other letters stand for all others."""
@@ -124,7 +124,9 @@ def test_some_resource_of_a_kind(
         open_to_all if said is None else said
         for said in (may(model, principal, HERE, WRITE, TOPIC, name) for name in others)
     )
-    assert Decisions(acls, open=open_to_all).allows_on_any(principal, HERE, WRITE, TOPIC) is expected
+    assert (
+        Decisions(acls, allow_if_no_acl=open_to_all).allows_on_any(principal, HERE, WRITE, TOPIC) is expected
+    )
 
 
 def matches(wanted: Filter, pattern: Pattern, entry: Entry) -> bool:
@@ -159,7 +161,7 @@ filters = st.builds(
 
 
 @given(changes, filters)
-def test_a_filter_finds_what_it_describes(
+def test_filter_finds_the_matching_acls(
     what: list[tuple[bool, Pattern, list[Entry]]], wanted: Filter
 ) -> None:
     acls, model = changed(what)
@@ -176,7 +178,7 @@ def test_super_users_may_do_everything() -> None:
 
 
 @pytest.mark.parametrize("form", [LITERAL, PREFIXED])
-def test_many_acls_make_no_decision_slow(form: int) -> None:
+def test_decision_cost_is_independent_of_the_acl_count(form: int) -> None:
     """No question walks over the 100,000 that there are."""
     acls = Acls()
     for number in range(100_000):
@@ -194,7 +196,7 @@ def test_many_acls_make_no_decision_slow(form: int) -> None:
     ("host", "written"),
     [("::1", "0:0:0:0:0:0:0:1"), ("fe80::a%eth0", "fe80:0:0:0:0:0:0:a%eth0"), ("2001:db8::f", "2001:db8::f")],
 )
-def test_a_denial_made_for_apache_kafka_finds_the_ipv6_address(host: str, written: str) -> None:
+def test_denial_in_java_ipv6_format_applies(host: str, written: str) -> None:
     """Java writes all groups of it."""
     acls = Acls()
     everywhere = Entry("User:a", EVERY_HOST, AclOperation.READ, ALLOW)
@@ -218,7 +220,7 @@ def test_a_denial_made_for_apache_kafka_finds_the_ipv6_address(host: str, writte
         ("nowhere", "0.0.0.0/0", False),
     ],
 )
-def test_an_acl_may_name_a_network(host: str, network: str, is_in: bool) -> None:
+def test_acl_host_may_be_a_network(host: str, network: str, is_in: bool) -> None:
     acls, pattern = Acls(), Pattern(Kind.TOPIC, "t")
     acls.put(pattern, with_entries({}, [Entry("User:a", network, AclOperation.READ, ALLOW)]))
     assert bool(Decisions(acls).rights("User:a", host, Kind.TOPIC, "t")) is is_in

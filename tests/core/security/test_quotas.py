@@ -34,7 +34,7 @@ LEVELS: list[tuple[Whom, Whom]] = [
 WINDOWS = Windows(11, 1000)
 
 
-def test_the_most_specific_quota_applies() -> None:
+def test_most_specific_quota_applies() -> None:
     quotas: dict[Whom, float] = {("bob", APP): 1.0, (ALL, "other"): 2.0}
     assert quota_of(quotas, ALICE, APP) is None
     for limit, (entity, sharers) in enumerate(reversed(LEVELS), 1):
@@ -42,14 +42,14 @@ def test_the_most_specific_quota_applies() -> None:
         assert quota_of(quotas, ALICE, APP) == Found(limit, sharers)
 
 
-def test_a_steady_use_within_the_quota_never_waits() -> None:
+def test_steady_usage_within_the_quota_is_never_throttled() -> None:
     rate = Rate(WINDOWS)
     for now_ms in range(0, 100_000, 100):
         rate.record(10, now_ms)
         assert rate.wait_ms(110, now_ms) == 0
 
 
-def test_who_waits_as_he_is_told_keeps_to_the_quota() -> None:
+def test_client_that_honours_the_throttle_time_meets_its_quota() -> None:
     """Nearly: what was used long before the last windows counts only as long as its own one does."""
     for seed in range(50):
         dice = random.Random(seed)
@@ -62,31 +62,31 @@ def test_who_waits_as_he_is_told_keeps_to_the_quota() -> None:
         assert used <= 1.15 * limit * (now_ms / 1000 + WINDOWS.number), seed
 
 
-def test_the_wait_is_kafkas() -> None:
+def test_throttle_time_matches_kafka() -> None:
     """(O - T) / T * W, with the last ten windows for a new client, and so much of the eleventh as there was."""
     rate = Rate(WINDOWS)
     rate.record(300, 5_000)
     assert rate.wait_ms(20, 5_000) == 5_000
     assert rate.wait_ms(20, 5_500) == 4_500
-    assert rate.wait_ms(20, 5_500, more=100) == 9_500
+    assert rate.wait_ms(20, 5_500, extra=100) == 9_500
     assert rate.wait_ms(20, 16_000) == 0
-    assert rate.wait_ms(20, 16_000, more=1e9) == 0
+    assert rate.wait_ms(20, 16_000, extra=1e9) == 0
 
 
-def test_no_wait_is_longer_than_an_answer_can_tell() -> None:
+def test_throttle_time_fits_an_int32() -> None:
     rate = Rate(WINDOWS)
     rate.record(1e18, 0)
     assert rate.wait_ms(1, 0) == LONGEST_WAIT_MS
 
 
-def test_a_rate_remembers_no_more_than_its_windows() -> None:
+def test_rate_keeps_only_its_windows() -> None:
     rate = Rate(Windows(3, 1000))
     for now_ms in range(0, 1_000_000, 500):
         rate.record(1, now_ms)
         assert len(rate._samples) <= 4
 
 
-def test_a_purse_may_be_overdrawn_once() -> None:
+def test_token_bucket_can_be_overdrawn_once() -> None:
     purse = Purse(WINDOWS)
     assert purse.wait_ms(5, 0) == 0
     purse.spend(60, 5, 0)  # it held 55
@@ -98,7 +98,7 @@ def test_a_purse_may_be_overdrawn_once() -> None:
 
 
 @pytest.mark.parametrize("rest_ms", [11_000, 10_000_000])
-def test_a_purse_holds_what_the_windows_allow(rest_ms: int) -> None:
+def test_token_bucket_capacity_is_what_the_windows_allow(rest_ms: int) -> None:
     purse = Purse(WINDOWS)
     purse.spend(55, 5, 0)
     purse.spend(55, 5, rest_ms)

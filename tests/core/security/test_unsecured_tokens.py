@@ -11,7 +11,7 @@ from tests.clocks import NOW_MS
 ANY = Rules(None, None, 30, "sub", "scope")
 
 
-def test_a_token_says_what_the_options_say() -> None:
+def test_login_options_become_claims() -> None:
     options = {
         "unsecuredLoginStringClaim_sub": "admin",
         "unsecuredLoginNumberClaim_floor": "7",
@@ -32,20 +32,23 @@ def test_a_token_says_what_the_options_say() -> None:
 @pytest.mark.parametrize(
     ("options", "why"),
     [
-        ({}, "who logs in"),
-        ({"unsecuredLoginStringClaim_sub": " "}, "who logs in"),
-        ({"unsecuredLoginStringClaim_sub": "a", "unsecuredLoginPrincipalClaimName": "me"}, "who logs in"),
-        ({"unsecuredLoginStringClaim_exp": "1"}, "is made here"),
-        ({"unsecuredLoginNumberClaim_n": "x"}, "no number"),
+        ({}, "no principal claim"),
+        ({"unsecuredLoginStringClaim_sub": " "}, "no principal claim"),
+        (
+            {"unsecuredLoginStringClaim_sub": "a", "unsecuredLoginPrincipalClaimName": "me"},
+            "no principal claim",
+        ),
+        ({"unsecuredLoginStringClaim_exp": "1"}, "is generated"),
+        ({"unsecuredLoginNumberClaim_n": "x"}, "must be a number"),
         ({"unsecuredLoginStringClaim_sub": "a", "unsecuredLoginLifetimeSeconds": "-1"}, "number of seconds"),
     ],
 )
-def test_options_that_make_no_token(options: dict[str, str], why: str) -> None:
+def test_invalid_login_options_are_rejected(options: dict[str, str], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         made_token(options, NOW_MS)
 
 
-def test_what_a_token_has_to_bring() -> None:
+def test_validator_options_set_the_claim_rules() -> None:
     options = {
         "unsecuredValidatorPrincipalClaimName": "me",
         "unsecuredValidatorScopeClaimName": "may",
@@ -58,7 +61,7 @@ def test_what_a_token_has_to_bring() -> None:
     assert rules == (None, None, 2.5, "me", "may", {"READ", "WRITE"})
     claims = {"me": "alice", "may": "WRITE READ", "iat": 0, "exp": NOW_MS}
     assert admitted(claims, rules, NOW_MS).user == "alice"
-    with pytest.raises(InvalidToken, match="lacks a scope"):
+    with pytest.raises(InvalidToken, match="lacks a required scope"):
         admitted(claims | {"may": ["READ"]}, rules, NOW_MS)
     assert rules_of({}, ANY) == ANY
     with pytest.raises(ValueError, match="milliseconds"):

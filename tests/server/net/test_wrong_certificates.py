@@ -140,6 +140,6 @@ def test_the_log_says_what_helps(caplog: pytest.LogCaptureFixture) -> None:
         "has to be in the trust store, ssl.truststore.location",
         "it needs a new one",
         "clientAuth",
-        "too long, or damaged",
+        "too long or malformed",
     ):
         assert advice in caplog.text

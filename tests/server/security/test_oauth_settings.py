@@ -46,7 +46,7 @@ def prepared(settings: dict[str, str]) -> int:
     return len(tasks)
 
 
-def test_keys_issuer_and_audience_are_enough() -> None:
+def test_jwks_issuer_and_audience_suffice() -> None:
     assert prepared(KEYS) == 1
 
 
@@ -66,23 +66,23 @@ def test_keys_issuer_and_audience_are_enough() -> None:
     ],
     ids=str,
 )
-def test_nobody_is_unprotected_by_accident(change: dict[str, str], fix: str) -> None:
+def test_insecure_or_invalid_settings_are_rejected(change: dict[str, str], fix: str) -> None:
     with pytest.raises(ConfigError, match=fix):
         prepared(KEYS | change)
 
 
-def test_who_wants_less_has_to_say_so(caplog: pytest.LogCaptureFixture) -> None:
+def test_weaker_validation_needs_an_opt_in_and_warns(caplog: pytest.LogCaptureFixture) -> None:
     loose = {f"sasl.oauthbearer.allow.unverified.{each}": "true" for each in ("issuer", "audience")}
     assert prepared({JWKS: KEYS[JWKS]} | loose) == 1
-    assert caplog.text.count("made for others") == 2
+    assert caplog.text.count("issued for other services") == 2
     assert prepared({"sasl.server.callback.handler.class": UNSECURED_TOKEN_CHECK}) == 0
-    assert "can come in as anybody" in caplog.text
+    assert "can authenticate as any user" in caplog.text
 
 
 # -- this broker's own login ------------------------------------------------------------------------------------------
 
 
-def test_a_token_ends_as_it_says() -> None:
+def test_token_expiry_is_parsed() -> None:
     now_s = NOW_MS // 1000
     provider = IdentityProvider(lambda: now_s)
     token = provider.token("broker", exp=now_s + 100)
@@ -97,14 +97,14 @@ def test_a_token_ends_as_it_says() -> None:
 
 
 @pytest.mark.parametrize("document", [b"", b"{}", b"[]", b"secret", b'{"access_token":7}', b"\xff", b"null"])
-def test_what_is_no_token_is_not_told(document: bytes) -> None:
+def test_invalid_token_is_not_revealed_in_the_error(document: bytes) -> None:
     for is_answer in (True, False):
         with pytest.raises(OSError, match="what came is no token") as refused:
             read_token(document, NOW_MS, is_answer)
         assert "secret" not in str(refused.value)
 
 
-async def test_a_token_in_a_file_is_read_again_in_time(
+async def test_token_file_is_reread_before_expiry(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     clock = TrioClock()
@@ -147,12 +147,12 @@ async def test_a_token_in_a_file_is_read_again_in_time(
     ],
     ids=["nothing", "no client", "no secret"],
 )
-def test_what_a_login_at_others_lacks(settings: dict[str, str], fix: str) -> None:
+def test_incomplete_client_settings_are_rejected(settings: dict[str, str], fix: str) -> None:
     with pytest.raises(ConfigError, match=fix):
         own_tokens(listener(settings), machine())
 
 
-def test_no_secret_is_shown() -> None:
+def test_secrets_are_hidden() -> None:
     jaas = f'{MODULE} clientId="b" clientSecret="planted" scope="s";'
     tokens = own_tokens(
         listener({OWN: "https://idp.example/token?x=planted", "sasl.jaas.config": jaas}), machine()
@@ -161,7 +161,7 @@ def test_no_secret_is_shown() -> None:
     assert "cGxhbnRlZA" not in repr(tokens._request)
 
 
-def test_a_client_hears_why_it_is_refused() -> None:
+def test_client_gets_the_reason_for_a_rejection() -> None:
     client = TokenClient("a.b.c")
     assert client.first() == b"n,,\x01auth=Bearer a.b.c\x01\x01"
     assert client.answer(b'{"status":"invalid_token"}') == b"\x01"

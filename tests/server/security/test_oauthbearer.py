@@ -157,26 +157,26 @@ async def refusal(data: bytes, login: TokenExchange | None = None) -> str:
         "no scope",
     ],
 )
-async def test_a_token_of_the_provider_gets_in(made: Callable[[], str]) -> None:
+async def test_provider_token_authenticates(made: Callable[[], str]) -> None:
     success = await outcome(exchange(), message(made()))
     assert isinstance(success, Success)
     assert (success.principal, success.answer) == (Principal("User", "alice"), b"")
 
 
-async def test_a_login_ends_with_its_token() -> None:
+async def test_session_expires_with_its_token() -> None:
     success = await outcome(exchange(), message(token()))
     assert isinstance(success, Success)
     assert success.expires_ms == (CLAIMS["exp"] + 30) * 1000  # type: ignore[operator]
 
 
-async def test_the_users_claim_can_be_another_one() -> None:
+async def test_user_claim_is_configurable() -> None:
     rules = RULES._replace(user_claim="preferred_username")
     success = await outcome(exchange(rules=rules), message(token(preferred_username="bob"), "bob"))
     assert isinstance(success, Success)
     assert success.principal.name == "bob"
 
 
-async def test_a_key_that_is_new_is_read_at_the_first_token() -> None:
+async def test_unknown_key_triggers_a_refresh() -> None:
     """Providers change their keys without notice, and Java clients do not try again after a refusal."""
     new = Key("new", frozenset({"RS256"}), rsa_key("new").public_key())
     provider = Provider(new)
@@ -217,37 +217,37 @@ WRONG: dict[str, tuple[Callable[[], str], str]] = {
     # time
     "expired": (lambda: token(exp=NOW_S - 31), "expired"),
     "expired long ago": (lambda: token(exp=1), "expired"),
-    "not yet valid": (lambda: token(nbf=NOW_S + 31), "not hold yet"),
-    "issued in the future": (lambda: token(iat=NOW_S + 31), "not hold yet"),
-    "without an end": (lambda: token(exp=None), "does not say"),
-    "without a beginning": (lambda: token(iat=None), "does not say"),
-    "end is a text": (lambda: odd_claims('"exp":"9999999999"'), "no time"),
-    "end is true": (lambda: odd_claims('"exp":true'), "no time"),
-    "end is not a number": (lambda: odd_claims('"exp":NaN'), "no time"),
-    "end is infinite": (lambda: odd_claims('"exp":Infinity'), "no time"),
-    "end is beyond all numbers": (lambda: odd_claims('"exp":' + "9" * 400), "no time"),
-    "end is negative": (lambda: odd_claims('"exp":-1'), "no time"),
-    "beginning is a list": (lambda: odd_claims(f'"exp":{NOW_S + 9},"nbf":[1]'), "no time"),
+    "not yet valid": (lambda: token(nbf=NOW_S + 31), "not valid yet"),
+    "issued in the future": (lambda: token(iat=NOW_S + 31), "not valid yet"),
+    "without an end": (lambda: token(exp=None), "lacks the iat or exp"),
+    "without a beginning": (lambda: token(iat=None), "lacks the iat or exp"),
+    "end is a text": (lambda: odd_claims('"exp":"9999999999"'), "not a valid timestamp"),
+    "end is true": (lambda: odd_claims('"exp":true'), "not a valid timestamp"),
+    "end is not a number": (lambda: odd_claims('"exp":NaN'), "not a valid timestamp"),
+    "end is infinite": (lambda: odd_claims('"exp":Infinity'), "not a valid timestamp"),
+    "end is beyond all numbers": (lambda: odd_claims('"exp":' + "9" * 400), "not a valid timestamp"),
+    "end is negative": (lambda: odd_claims('"exp":-1'), "not a valid timestamp"),
+    "beginning is a list": (lambda: odd_claims(f'"exp":{NOW_S + 9},"nbf":[1]'), "not a valid timestamp"),
     # who signed it
     "no signature": (lambda: unsigned("none"), "not signed"),
     "no signature, in other letters": (lambda: unsigned("NoNe"), "not signed"),
-    "an empty signature": (lambda: unsigned("RS256"), "does not fit"),
+    "an empty signature": (lambda: unsigned("RS256"), "signature is invalid"),
     "a shared secret": (lambda: token("secret" * 9, "HS256"), "not signed"),
     "a public key as the secret": (signed_with_public_key, "not signed"),
-    "another key": (lambda: token(rsa_key("other")), "does not fit"),
-    "another key, its id not told": (lambda: token(rsa_key("other"), kid=None), "does not fit"),
+    "another key": (lambda: token(rsa_key("other")), "signature is invalid"),
+    "another key, its id not told": (lambda: token(rsa_key("other"), kid=None), "signature is invalid"),
     "a key of its own in the header": (
         lambda: token(
             rsa_key("other"),
             header={"jwk": RSAAlgorithm.to_jwk(rsa_key("other").public_key(), as_dict=True)},
         ),
-        "does not fit",
+        "signature is invalid",
     ),
     "unknown key id": (lambda: token(kid="nobody"), "no key"),
     "a key id that is a path": (lambda: token(kid="../../dev/null"), "no key"),
     "a key id that is a number": (
         lambda: f"{plain({'alg': 'RS256', 'kid': 7})}.{plain(CLAIMS)}.AAAA",
-        "not known here",
+        "crit parameter or an invalid key ID",
     ),
     "an algorithm that the key is not for": (lambda: token(algorithm="RS512"), "no key"),
     "the key of another algorithm": (lambda: token(ec_key(), "ES256", "rsa"), "no key"),
@@ -257,48 +257,51 @@ WRONG: dict[str, tuple[Callable[[], str], str]] = {
     ),
     "a header that must be understood": (
         lambda: f"{plain({'alg': 'RS256', 'kid': 'rsa', 'crit': ['x']})}.{plain(CLAIMS)}.AAAA",
-        "not known here",
+        "crit parameter or an invalid key ID",
     ),
-    "another user": (lambda: tampered(sub="admin"), "does not fit"),
-    "a later end": (lambda: tampered(exp=NOW_S + 10**6), "does not fit"),
-    "a truncated signature": (lambda: token()[:-8], "does not fit"),
-    "a truncated token": (lambda: token()[:40], "no JWT"),
+    "another user": (lambda: tampered(sub="admin"), "signature is invalid"),
+    "a later end": (lambda: tampered(exp=NOW_S + 10**6), "signature is invalid"),
+    "a truncated signature": (lambda: token()[:-8], "signature is invalid"),
+    "a truncated token": (lambda: token()[:40], "not a valid JWT"),
     # for whom it is
-    "another issuer": (lambda: token(iss="https://idp/"), "another issuer"),
-    "no issuer": (lambda: token(iss=None), "another issuer"),
-    "issuers in a list": (lambda: odd_claims(f'"exp":{NOW_S + 9},"iss":["https://idp"]'), "another issuer"),
+    "another issuer": (lambda: token(iss="https://idp/"), "unexpected issuer"),
+    "no issuer": (lambda: token(iss=None), "unexpected issuer"),
+    "issuers in a list": (
+        lambda: odd_claims(f'"exp":{NOW_S + 9},"iss":["https://idp"]'),
+        "unexpected issuer",
+    ),
     "another audience": (lambda: token(aud="billing"), "another audience"),
     "no audience": (lambda: token(aud=None), "another audience"),
-    "an audience that is a number": (lambda: odd_claims(f'"exp":{NOW_S + 9},"aud":[7]'), "no text"),
+    "an audience that is a number": (lambda: odd_claims(f'"exp":{NOW_S + 9},"aud":[7]'), "not a string"),
     "no user": (lambda: token(sub=None), "no user"),
     "an empty user": (lambda: token(sub=" "), "no user"),
     "a user that is a list": (lambda: odd_claims(f'"exp":{NOW_S + 9},"sub":["alice"]'), "no user"),
-    "a scope that is a number": (lambda: odd_claims(f'"exp":{NOW_S + 9},"scope":3'), "no text"),
+    "a scope that is a number": (lambda: odd_claims(f'"exp":{NOW_S + 9},"scope":3'), "not a string"),
     # no token at all
-    "one part": (lambda: "abc", "no JWT"),
-    "five parts": (lambda: "a.b.c.d.e", "no JWT"),
-    "parts that are nothing": (lambda: "..", "no JWT"),
-    "claims that are a list": (lambda: resigned(b"[]"), "no JWT"),
-    "claims that are no JSON": (lambda: resigned(b"{"), "no JWT"),
-    "claims without an end of brackets": (lambda: resigned(b"[" * 100_000), "no JWT"),
+    "one part": (lambda: "abc", "not a valid JWT"),
+    "five parts": (lambda: "a.b.c.d.e", "not a valid JWT"),
+    "parts that are nothing": (lambda: "..", "not a valid JWT"),
+    "claims that are a list": (lambda: resigned(b"[]"), "not a valid JWT"),
+    "claims that are no JSON": (lambda: resigned(b"{"), "not a valid JWT"),
+    "claims without an end of brackets": (lambda: resigned(b"[" * 100_000), "not a valid JWT"),
     "a huge token": (
         lambda: f"{plain({'alg': 'RS256', 'kid': 'rsa'})}.{plain(b' ' * 300_000)}.AAAA",
-        "no JWT",
+        "not a valid JWT",
     ),
 }
 
 
 @pytest.mark.parametrize("name", WRONG)
-async def test_a_wrong_token_does_not_get_in(name: str) -> None:
+async def test_invalid_token_is_rejected(name: str) -> None:
     made, reason = WRONG[name]
     assert reason in await refusal(message(made()))
 
 
-async def test_nobody_logs_in_as_somebody_else() -> None:
-    assert "somebody else" in await refusal(message(token(), "bob"))
+async def test_different_authorization_id_is_rejected() -> None:
+    assert "authorization ID differs" in await refusal(message(token(), "bob"))
 
 
-async def test_a_provider_is_asked_once_for_an_unknown_key() -> None:
+async def test_unknown_key_triggers_only_one_refresh() -> None:
     provider = Provider()
     await refusal(message(token(kid="nobody")), exchange(provider))
     assert provider.readings == 1
@@ -307,7 +310,7 @@ async def test_a_provider_is_asked_once_for_an_unknown_key() -> None:
 # -- messages ---------------------------------------------------------------------------------------------------------
 
 
-def test_a_message_with_extensions() -> None:
+def test_message_with_extensions_is_parsed() -> None:
     """Names and values as Kafka takes them; confluent's and MSK's clients send some."""
     data = message("a.b-c_d", "al=2Cice=3D", "logicalCluster=lkc-1\x01traceId=a=b, c\t\x01")
     assert parse_message(data) == ClientMessage("al,ice=", "a.b-c_d")
@@ -346,7 +349,7 @@ def test_a_message_with_extensions() -> None:
     ],
     ids=repr,
 )
-def test_a_malformed_message_ends_the_login(data: bytes) -> None:
+def test_malformed_message_fails_authentication(data: bytes) -> None:
     with pytest.raises(LoginRefused):
         exchange().step(data)
 
@@ -354,20 +357,20 @@ def test_a_malformed_message_ends_the_login(data: bytes) -> None:
 # -- tokens without a signature ---------------------------------------------------------------------------------------
 
 
-async def test_unsigned_tokens_get_in_only_where_they_are_wanted() -> None:
+async def test_unsigned_tokens_are_accepted_only_if_enabled() -> None:
     def login() -> TokenExchange:
         rules = Rules(None, None, 0, "sub", "scope")
         return TokenExchange(check_unsecured, rules, lambda: NOW_S * 1000)
 
     assert isinstance(await outcome(login(), message(unsigned("none"))), Success)
-    assert "without a signature" in await refusal(message(token()), login())
-    assert "without a signature" in await refusal(message(unsigned("none") + "AAAA"), login())
+    assert "only unsigned tokens" in await refusal(message(token()), login())
+    assert "only unsigned tokens" in await refusal(message(unsigned("none") + "AAAA"), login())
 
 
 # -- keys -------------------------------------------------------------------------------------------------------------
 
 
-def test_only_public_keys_of_signatures_are_taken(caplog: pytest.LogCaptureFixture) -> None:
+def test_only_public_signature_keys_are_loaded(caplog: pytest.LogCaptureFixture) -> None:
     public = {**RSAAlgorithm.to_jwk(rsa_key().public_key(), as_dict=True), "kid": "good"}
     private = {**RSAAlgorithm.to_jwk(rsa_key(), as_dict=True), "kid": "private", "key_ops": ["verify"]}
     short = RSAAlgorithm.to_jwk(rsa_key(bits=1024).public_key(), as_dict=True)
@@ -392,12 +395,12 @@ def test_only_public_keys_of_signatures_are_taken(caplog: pytest.LogCaptureFixtu
 @pytest.mark.parametrize(
     "document", [b"", b"{}", b"[]", b'{"keys":7}', b'{"keys":[]}', b'{"keys":[{"kty":"oct"}]}']
 )
-def test_a_document_without_keys_is_none(document: bytes) -> None:
+def test_key_set_without_keys_is_rejected(document: bytes) -> None:
     with pytest.raises(ValueError, match="key"):
         parse_keys(document)
 
 
-def test_no_token_stands_in_a_refusal() -> None:
+def test_error_does_not_contain_the_token() -> None:
     """Refusals go to the log and to the client."""
     made = token(rsa_key("other"))
     login = exchange()

@@ -17,7 +17,7 @@ def quotas(configs: dict[str, dict[str, str]]) -> ClientQuotas:
     return made
 
 
-def test_what_was_used_counts_for_all_who_share_the_quota() -> None:
+def test_clients_that_share_a_quota_share_the_usage() -> None:
     known = quotas({"users/alice": {BYTES: "10"}, "clients/<default>": {BYTES: "10"}})
     first, second, other, another = (
         known.account(user, client_id, 0).produce
@@ -32,7 +32,7 @@ def test_what_was_used_counts_for_all_who_share_the_quota() -> None:
     assert other.use(1, 0) == another.use(1, 0) == 0
 
 
-def test_a_new_quota_counts_what_was_used_before() -> None:
+def test_changed_quota_keeps_the_usage() -> None:
     known = quotas({"users/alice": {BYTES: "10"}})
     bound = known.account("alice", "a", 0).produce
     assert bound
@@ -46,7 +46,7 @@ def test_a_new_quota_counts_what_was_used_before() -> None:
     assert not known.are_set
 
 
-def test_quotas_that_no_tool_of_today_writes() -> None:
+def test_legacy_quota_values_are_tolerated() -> None:
     """Kafka 3.9 took 0, and somebody may have typed anything."""
     known = quotas({"users/a": {BYTES: "0"}, "users/b": {BYTES: "nan"}, "users/c": {BYTES: "many"}})
     bound = known.account("a", "", 0).produce
@@ -56,7 +56,7 @@ def test_quotas_that_no_tool_of_today_writes() -> None:
     assert known.account("c", "", 0).produce is None
 
 
-def test_a_client_that_makes_up_names_fills_no_memory() -> None:
+def test_invented_client_ids_use_bounded_memory() -> None:
     known = quotas({"clients/<default>": {BYTES: "10"}, "clients/" + "x" * 500: {BYTES: "1"}})
     for number in range(3 * MOST_CLIENTS):
         bound = known.account("ANONYMOUS", f"{number}" * 100, number).produce
@@ -70,9 +70,9 @@ def test_a_client_that_makes_up_names_fills_no_memory() -> None:
     assert bound.use(100, 0) == 90_000
 
 
-def test_who_is_heard_of_is_remembered() -> None:
+def test_recently_used_entries_are_retained() -> None:
     made = iter(range(1000))
-    recent = Recent[str, int](lambda: next(made), most=3, memory_ms=100)
+    recent = Recent[str, int](lambda: next(made), max_size=3, retention_ms=100)
     assert recent.of("a", 0) == 0
     for number, other in enumerate("bcdefgh", 1):
         assert (recent.of(other, 0), recent.of("a", 0)) == (number, 0)

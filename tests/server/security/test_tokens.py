@@ -61,7 +61,7 @@ async def refusal(call: Callable[[], object]) -> ErrorCode:
     return refused.value.code
 
 
-async def test_every_broker_knows_a_token(tmp_path: Path) -> None:
+async def test_token_reaches_every_broker(tmp_path: Path) -> None:
     async with brokers(tmp_path) as both:
         token = await both[0].create(ALICE, ALICE, (BOB,), -1)
         await settle()
@@ -78,14 +78,14 @@ async def test_every_broker_knows_a_token(tmp_path: Path) -> None:
         assert await both.store.children(TOKENS) == ([], (await both.store.children(TOKENS))[1])
 
 
-async def test_a_broker_that_starts_knows_those_that_are_there(tmp_path: Path) -> None:
+async def test_starting_broker_loads_existing_tokens(tmp_path: Path) -> None:
     async with brokers(tmp_path, 1) as one:
         token = await one[0].create(ALICE, ALICE, (), -1)
     async with brokers(tmp_path, 1) as one:
         assert list(one[0]) == [token]
 
 
-async def test_a_token_is_known_before_its_notification(tmp_path: Path) -> None:
+async def test_token_is_found_before_its_notification(tmp_path: Path) -> None:
     """Whoever has made it at one broker may turn to another one at once."""
     async with brokers(tmp_path, 1) as one:
         late = DelegationTokens(one.store, one.clock, b"key", LIFETIMES, 60_000)  # hears of nothing
@@ -95,7 +95,7 @@ async def test_a_token_is_known_before_its_notification(tmp_path: Path) -> None:
         assert unknown == ErrorCode.DELEGATION_TOKEN_NOT_FOUND
 
 
-async def test_what_another_broker_has_written_counts(tmp_path: Path) -> None:
+async def test_change_by_another_broker_is_respected(tmp_path: Path) -> None:
     async with brokers(tmp_path, 1) as one:
         late = DelegationTokens(one.store, one.clock, b"key", LIFETIMES, 60_000)
         token = await one[0].create(ALICE, ALICE, (), -1)
@@ -105,7 +105,7 @@ async def test_what_another_broker_has_written_counts(tmp_path: Path) -> None:
         assert await refusal(lambda: late.renew(ALICE, secret, 1)) == ErrorCode.DELEGATION_TOKEN_NOT_FOUND
 
 
-async def test_two_renewals_at_once_both_count(tmp_path: Path) -> None:
+async def test_concurrent_renewals_both_apply(tmp_path: Path) -> None:
     async with brokers(tmp_path) as both:
         token = await both[0].create(ALICE, ALICE, (), -1)
         await settle()
@@ -118,7 +118,7 @@ async def test_two_renewals_at_once_both_count(tmp_path: Path) -> None:
         assert one.expires_ms >= token.issued_ms + 7_000
 
 
-async def test_a_token_holds_until_its_end_and_is_deleted_later(
+async def test_token_is_valid_until_expiry_and_deleted_later(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     async with brokers(tmp_path) as both:
@@ -134,7 +134,7 @@ async def test_a_token_holds_until_its_end_and_is_deleted_later(
         assert await both.store.exists(token_path(token.id)) is None
 
 
-async def test_old_notifications_go(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
+async def test_old_notifications_are_deleted(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
     async with brokers(tmp_path) as both:
         for _ in range(3):
             await both[0].create(ALICE, ALICE, (), -1)
@@ -145,7 +145,7 @@ async def test_old_notifications_go(tmp_path: Path, autojump_clock: trio.testing
         assert len((await both.store.children(CHANGES))[0]) == 4
 
 
-async def test_what_cannot_be_read_is_passed_over(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_malformed_token_znode_is_skipped(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with brokers(tmp_path) as both:
         await both.store.create(token_path("odd"), b"{}")
         await both.store.create(rules.CHANGE_PREFIX, b"odd", sequential=True)
@@ -157,8 +157,8 @@ async def test_what_cannot_be_read_is_passed_over(tmp_path: Path, caplog: pytest
     assert "/delegation_token/tokens/odd cannot be read" in caplog.text
 
 
-async def test_nobody_fills_the_memory_with_tokens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tokens, "MOST_OF_ONE", 2)
+async def test_tokens_per_requester_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tokens, "MAX_TOKENS_PER_REQUESTER", 2)
     async with brokers(tmp_path, 1) as one:
         first = await one[0].create(BOB, ALICE, (), -1)
         await one[0].create(ALICE, ALICE, (), -1)
@@ -170,9 +170,7 @@ async def test_nobody_fills_the_memory_with_tokens(tmp_path: Path, monkeypatch: 
         await one[0].create(BOB, ALICE, (), -1)
 
 
-async def test_no_secret_stands_in_the_znodes_or_the_log(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_secret_is_neither_stored_nor_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG")
     async with brokers(tmp_path, 1) as one:
         token = await one[0].create(ALICE, ALICE, (), -1)

@@ -73,7 +73,7 @@ async def made_token(client: Client, **fields: Any) -> Any:
 
 
 @in_world()
-async def test_a_broker_logs_in_by_a_token_of_its_provider(world: MemoryWorld) -> None:
+async def test_broker_authenticates_with_a_provider_token(world: MemoryWorld) -> None:
     async with with_provider(world) as (cluster, provider):
         login = own_login(world)
         for _ in range(3):
@@ -88,7 +88,7 @@ async def test_a_broker_logs_in_by_a_token_of_its_provider(world: MemoryWorld) -
 
 
 @in_world()
-async def test_new_keys_of_the_provider_are_taken_at_once(world: MemoryWorld) -> None:
+async def test_rotated_provider_keys_are_used_at_once(world: MemoryWorld) -> None:
     async with with_provider(world) as (cluster, provider):
         async with await enter(cluster, 0, own_login(world)):
             await trio.sleep(60)
@@ -98,7 +98,7 @@ async def test_new_keys_of_the_provider_are_taken_at_once(world: MemoryWorld) ->
 
 
 @in_world()
-async def test_who_gets_no_token_cannot_log_in(world: MemoryWorld) -> None:
+async def test_authentication_fails_without_a_token(world: MemoryWorld) -> None:
     async with with_provider(world) as (cluster, provider):
         login = own_login(world, sasl_oauthbearer_client_credentials_client_secret="guessed")
         for _ in range(5):
@@ -109,16 +109,16 @@ async def test_who_gets_no_token_cannot_log_in(world: MemoryWorld) -> None:
 
 
 @in_world()
-async def test_a_token_of_another_issuer_is_refused_with_a_reason(world: MemoryWorld) -> None:
+async def test_token_of_another_issuer_is_rejected_with_a_reason(world: MemoryWorld) -> None:
     async with with_provider(world) as (cluster, provider):
         made = provider.token
         provider.token = lambda user, **claims: made(user, iss="another")
-        with pytest.raises(Unreachable, match="another issuer"):
+        with pytest.raises(Unreachable, match="unexpected issuer"):
             await enter(cluster, 0, own_login(world))
 
 
 @in_world()
-async def test_a_delegation_token_gets_its_owner_in_at_every_broker(world: MemoryWorld) -> None:
+async def test_delegation_token_authenticates_its_owner_on_every_broker(world: MemoryWorld) -> None:
     async with with_provider(world, 2) as (cluster, _):
         async with await enter(cluster, 0, own_login(world)) as client:
             made = await made_token(client)
@@ -146,7 +146,7 @@ async def test_a_delegation_token_gets_its_owner_in_at_every_broker(world: Memor
 
 
 @in_world()
-async def test_brokers_replicate_by_tokens_of_their_provider(world: MemoryWorld) -> None:
+async def test_brokers_replicate_with_provider_tokens(world: MemoryWorld) -> None:
     between = {
         "security.inter.broker.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism.inter.broker.protocol": "OAUTHBEARER",
