@@ -1,4 +1,4 @@
-"""What happens to partitions, counted as this broker hears of it."""
+"""Counters of ISR changes and unclean leader elections, derived from successive metadata images."""
 
 from __future__ import annotations
 
@@ -6,8 +6,11 @@ from pykbroker.core.cluster.image import ClusterImage, PartitionImage
 
 
 class PartitionChanges:
-    """unclean_elections: leaders that were not in sync, of which this controller has decided. isr_shrinks, isr_expands: of
-    partitions that this broker leads.
+    """The partition changes that this broker reports.
+
+    Attributes:
+        unclean_elections: Elections of an out-of-sync leader while this broker was the controller.
+        isr_shrinks, isr_expands: ISR changes of the partitions that this broker leads.
     """
 
     def __init__(self, broker_id: int) -> None:
@@ -21,12 +24,16 @@ class PartitionChanges:
         for name, topic in new.topics.items():
             before = old.topics.get(name)
             if before is not None and before is not topic:
-                for was, now in zip(before.partitions, topic.partitions, strict=False):
-                    if was is not now:
-                        self._note(was, now, is_controller)
+                for previous, current in zip(before.partitions, topic.partitions, strict=False):
+                    if previous is not current:
+                        self._record_partition(previous, current, is_controller)
 
-    def _note(self, was: PartitionImage, now: PartitionImage, is_controller: bool) -> None:
-        self.unclean_elections += is_controller and now.leader_recovery_state > was.leader_recovery_state
-        if was.leader == now.leader == self._broker_id:
-            self.isr_shrinks += len(now.isr) < len(was.isr)
-            self.isr_expands += len(now.isr) > len(was.isr)
+    def _record_partition(
+        self, previous: PartitionImage, current: PartitionImage, is_controller: bool
+    ) -> None:
+        self.unclean_elections += (
+            is_controller and current.leader_recovery_state > previous.leader_recovery_state
+        )
+        if previous.leader == current.leader == self._broker_id:
+            self.isr_shrinks += len(current.isr) < len(previous.isr)
+            self.isr_expands += len(current.isr) > len(previous.isr)

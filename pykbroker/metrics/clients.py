@@ -1,6 +1,6 @@
-"""What clients have pushed (KIP-714), under names and labels that Prometheus takes.
+"""The metrics that clients push (KIP-714), converted to valid Prometheus names and labels.
 
-org.apache.kafka.producer.record.queue.time.avg  ->  kafka_client_producer_record_queue_time_avg
+For example, org.apache.kafka.producer.record.queue.time.avg becomes kafka_client_producer_record_queue_time_avg.
 """
 
 from __future__ import annotations
@@ -14,47 +14,47 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.turns import Turns
 from pykbroker.metrics.exposition import Sample, labels
 
-KAFKAS = "org.apache.kafka."
-LONGEST_NAME = 200
-OTHER = re.compile(r"[^a-z0-9]+")
+KAFKA_PREFIX = "org.apache.kafka."
+MAX_NAME_CHARS = 200
+INVALID_CHARS = re.compile(r"[^a-z0-9]+")
 IDENTITY = "client_id", "client_instance_id"
 SOFTWARE = "client_software_name", "client_software_version"
 
 
 class Clients(NamedTuple):
-    """infos: one for each client. samples: by the names of metrics."""
+    """The pushed metrics: one info sample per client, and the other samples by metric name."""
 
     infos: list[Sample]
     samples: dict[str, list[Sample]]
 
 
 async def survey_clients(pushed: Pushed, clock: Clock) -> Clients:
-    """Others have their turns meanwhile."""
+    """Collect the pushed metrics, yielding to other tasks regularly."""
     turns = Turns(clock)
-    found = Clients([], {})
+    result = Clients([], {})
     pushed.expire(clock.monotonic_ms())
     for client in pushed:
         about = client.about
         identity = {name: about[name] for name in IDENTITY}
-        found.infos.append((labels(**identity, **{name: about[name] for name in SOFTWARE}), 1))
+        result.infos.append((labels(**identity, **{name: about[name] for name in SOFTWARE}), 1))
         seen: set[tuple[str, str]] = set()
         for (name, attributes), value in list(client.values.items()):
             await turns.others()
-            if not isfinite(value):  # what Java's clients say of a mean of nothing
+            if not isfinite(value):  # Java clients report NaN as the average of no values.
                 continue
-            told = {word(key): text for key, text in attributes} | identity
-            place = metric_name(name), labels(**told)
-            if place not in seen:  # two names may become one
-                seen.add(place)
-                found.samples.setdefault(place[0], []).append((place[1], value))
-    return found
+            label_values = {sanitize_name(key): text for key, text in attributes} | identity
+            series = metric_name(name), labels(**label_values)
+            if series not in seen:  # Two names can be equal after sanitizing.
+                seen.add(series)
+                result.samples.setdefault(series[0], []).append((series[1], value))
+    return result
 
 
 def metric_name(name: str) -> str:
-    return f"kafka_client_{word(name.removeprefix(KAFKAS))}"
+    return f"kafka_client_{sanitize_name(name.removeprefix(KAFKA_PREFIX))}"
 
 
-def word(text: str) -> str:
-    """As names of metrics and labels are; it never begins with a digit."""
-    found = OTHER.sub("_", text[:LONGEST_NAME].lower()).strip("_")
-    return found if found[:1].isalpha() else f"n{found}"
+def sanitize_name(text: str) -> str:
+    """Convert text to a valid metric or label name, which cannot start with a digit."""
+    result = INVALID_CHARS.sub("_", text[:MAX_NAME_CHARS].lower()).strip("_")
+    return result if result[:1].isalpha() else f"n{result}"

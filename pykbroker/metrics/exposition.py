@@ -1,8 +1,8 @@
-"""The text that Prometheus reads, in its own format or in OpenMetrics, made piece by piece.
+"""Incremental encoding of metrics in the Prometheus text format or in OpenMetrics.
 
-The client library of Prometheus keeps each sample as an object and writes the whole at once. Ten thousand partitions have
-a hundred thousand samples, and would hold up the loop for a second. So samples come from iterators here, and whoever sends
-the text lets others have their turn between two pieces.
+Prometheus's client library keeps an object per sample and encodes everything at once. With 10,000 partitions there are
+100,000 samples, which would block the event loop for a second. Here samples come from iterators, and the sender yields
+to other tasks between chunks.
 """
 
 from __future__ import annotations
@@ -11,18 +11,18 @@ from collections.abc import Callable, Iterable, Iterator
 from hashlib import sha256
 from typing import NamedTuple
 
-MOST_LINES = 500  # of one piece, which are about half a millisecond,
-LOOKS_EACH = 32  # unless they take longer to be made: after so many lines somebody looks
-LONGEST_VALUE = 300  # characters of a label; a topic's name has 249 at most, a group's may have thousands
+MAX_CHUNK_LINES = 500  # About half a millisecond of work.
+LOOKS_EACH = 32  # A chunk ends early if the clock has advanced, which is checked after this many lines.
+LONGEST_VALUE = 300  # A topic name has at most 249 characters, but a group ID can have thousands.
 PLAIN = "text/plain; version=0.0.4; charset=utf-8"
 OPEN = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 Sample = tuple[str, float]
-"""What stands behind the family's name (a suffix such as _sum, and labels in braces), and the value."""
+"""The text after the family's name (a suffix such as _sum, and labels in braces), and the value."""
 
 
 class Family(NamedTuple):
-    """The samples of one name. kind: gauge, counter (then the name ends in _total), summary or untyped."""
+    """The samples of one metric. `kind` is gauge, counter (whose name ends in _total), summary or untyped."""
 
     name: str
     kind: str
@@ -30,58 +30,59 @@ class Family(NamedTuple):
     samples: Iterable[Sample]
 
 
-def gauge(name: str, help: str, told: float | Iterable[Sample]) -> Family:
-    """told: the samples, or the value of a single one."""
-    return Family(name, "gauge", help, (("", told),) if isinstance(told, int | float) else told)
+def gauge(name: str, help: str, values: float | Iterable[Sample]) -> Family:
+    """Return a gauge with the given samples, or with a single unlabelled value."""
+    return Family(name, "gauge", help, (("", values),) if isinstance(values, int | float) else values)
 
 
-def counter(name: str, help: str, told: float | Iterable[Sample]) -> Family:
-    """The same."""
-    return gauge(name, help, told)._replace(kind="counter")
+def counter(name: str, help: str, values: float | Iterable[Sample]) -> Family:
+    return gauge(name, help, values)._replace(kind="counter")
 
 
 def quoted(value: str) -> str:
-    """A label's value as it stands in the text, whatever people have called their topics and groups. A long one loses its
-    end, and gets a number in its place, so that two of them stay two.
+    """Quote and escape a label value. A long value is truncated and ends in a hash, so that distinct values stay
+    distinct.
     """
     if len(value) > LONGEST_VALUE:
-        number = sha256(value.encode("utf-8", "replace")).hexdigest()[:16]
-        value = f"{value[: LONGEST_VALUE - 20]}...{number}"
+        digest = sha256(value.encode("utf-8", "replace")).hexdigest()[:16]
+        value = f"{value[: LONGEST_VALUE - 20]}...{digest}"
     return '"' + value.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"') + '"'
 
 
 def labels(**values: str | float) -> str:
-    """In braces, as a sample has them."""
+    """Format labels in braces."""
     return "{" + ",".join(f"{name}={quoted(str(value))}" for name, value in values.items()) + "}"
 
 
 def is_open(accept: str) -> bool:
-    """Does who accepts this want OpenMetrics?"""
+    """Return whether an Accept header asks for OpenMetrics."""
     return "application/openmetrics-text" in accept
 
 
-def pieces(families: Iterable[Family], now_ms: Callable[[], int], is_open: bool = False) -> Iterator[bytes]:
-    """The text. Between two of them others may have their turn."""
+def pieces(
+    families: Iterable[Family], now_ms: Callable[[], int], is_openmetrics: bool = False
+) -> Iterator[bytes]:
+    """Encode the families in chunks, so that the caller can yield to other tasks between them."""
     lines: list[str] = []
     begin_ms = now_ms()
     for name, kind, help, samples in families:
-        head = heading(name, kind, help, is_open)
+        head = heading(name, kind, help, is_openmetrics)
         for rest, value in samples:
             if head:
                 lines.append(head)
                 head = ""
             lines.append(f"{name}{rest} {value}\n")
-            if not len(lines) % LOOKS_EACH and (len(lines) >= MOST_LINES or now_ms() != begin_ms):
+            if not len(lines) % LOOKS_EACH and (len(lines) >= MAX_CHUNK_LINES or now_ms() != begin_ms):
                 yield "".join(lines).encode("utf-8", "replace")
                 lines.clear()
                 begin_ms = now_ms()
-    if is_open:
+    if is_openmetrics:
         lines.append("# EOF\n")
     yield "".join(lines).encode("utf-8", "replace")
 
 
-def heading(name: str, kind: str, help: str, is_open: bool) -> str:
-    if is_open:
+def heading(name: str, kind: str, help: str, is_openmetrics: bool) -> str:
+    if is_openmetrics:
         kind = "unknown" if kind == "untyped" else kind
         name = name.removesuffix("_total") if kind == "counter" else name
     return f"# HELP {name} {help}\n# TYPE {name} {kind}\n"

@@ -1,6 +1,6 @@
-"""The metrics of a broker, under the names that dashboards know: those of kafka_exporter, and those of the JMX exporter.
+"""The broker's metrics, under the names that existing dashboards use: those of kafka_exporter and of the JMX exporter.
 
-docs/metrics.md lists them. What has a counterpart in Kafka means what it means there.
+docs/metrics.md lists them. A metric with a counterpart in Kafka has the same meaning here.
 """
 
 from __future__ import annotations
@@ -22,39 +22,43 @@ if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
 
 QUANTILES = (0.5, 0.75, 0.95, 0.98, 0.99, 0.999)
-RUNNING = 3  # BrokerState of Kafka
-NS_OF_S = 1e9
+RUNNING = 3  # Kafka's BrokerState.RUNNING.
+NS_PER_S = 1e9
 GROUP_STATES = "Stable", "PreparingRebalance", "CompletingRebalance", "Empty", "Dead"
 
 
 class OfProcess(NamedTuple):
-    """idle: the part of its time in which the broker had nothing to do."""
+    """Statistics of the process. `idle` is the fraction of time that the event loop was idle."""
 
     figures: ProcessFigures
     collector: CollectorTimes
     idle: float
 
 
-# --- as kafka_exporter tells it ------------------------------------------------------------------------------------------
+# --- kafka_exporter's metrics
 
 
 def of_cluster(broker: Services) -> Iterator[Family]:
     brokers = broker.metadata.image.brokers.values()
-    yield gauge("kafka_brokers", "Brokers in the cluster; each broker tells the same.", len(brokers))
+    yield gauge(
+        "kafka_brokers",
+        "Number of brokers in the cluster. Every broker reports the same value.",
+        len(brokers),
+    )
     addresses = ((each.id, each.endpoints[0] if each.endpoints else None) for each in brokers)
     yield gauge(
         "kafka_broker_info",
-        "The brokers of the cluster, with the address of their first listener.",
+        "Always 1, labelled with each broker's ID and the address of its first listener.",
         [
-            (labels(id=each, address=f"{found.host}:{found.port}" if found else ""), 1)
-            for each, found in addresses
+            (labels(id=each, address=f"{endpoint.host}:{endpoint.port}" if endpoint else ""), 1)
+            for each, endpoint in addresses
         ],
     )
 
 
 def of_partitions(survey: Survey) -> Iterator[Family]:
     topics = ((row.labels, row.partitions) for row in survey.topics)
-    yield gauge("kafka_topic_partitions", "Partitions of a topic.", topics)
+    yield gauge("kafka_topic_partitions", "Partition count of the topic.", topics)
 
     def led(name: str, help: str, value: Callable[[PartitionImage], float]) -> Family:
         samples = ((row.labels, value(row.image)) for row in survey.led)
@@ -64,61 +68,61 @@ def of_partitions(survey: Survey) -> Iterator[Family]:
         samples = ((row.labels, value(row.held)) for row in survey.led if row.held is not None)
         return gauge(f"kafka_topic_partition_{name}", help, samples)
 
-    yield offset("current_offset", "High watermark: where consumers end.", lambda held: held.high_watermark)
-    yield offset("oldest_offset", "Where the log begins.", lambda held: held.log_start_offset)
-    yield led("leader", "Number of the broker that leads.", lambda image: image.leader)
-    yield led("replicas", "Replicas that there are to be.", lambda image: len(image.replicas))
-    yield led("in_sync_replica", "In-sync replicas.", lambda image: len(image.isr))
+    yield offset("current_offset", "High watermark of the partition.", lambda held: held.high_watermark)
+    yield offset("oldest_offset", "Log start offset of the partition.", lambda held: held.log_start_offset)
+    yield led("leader", "Broker ID of the partition's leader, or -1.", lambda image: image.leader)
+    yield led("replicas", "Number of assigned replicas.", lambda image: len(image.replicas))
+    yield led("in_sync_replica", "Number of replicas in the ISR.", lambda image: len(image.isr))
     yield led(
         "leader_is_preferred",
-        "1 if the first replica leads.",
+        "1 if the preferred replica is the leader, otherwise 0.",
         lambda image: int(image.replicas[:1] == (image.leader,)),
     )
     yield led(
         "under_replicated_partition",
-        "1 if some replica is not in sync.",
+        "1 if an assigned replica is not in the ISR, otherwise 0.",
         lambda image: int(len(image.isr) < len(image.replicas)),
     )
 
 
 def of_groups(survey: Survey) -> Iterator[Family]:
-    """Of those that this broker coordinates."""
+    """Yield the metrics of the groups that this broker coordinates."""
     yield gauge(
         "kafka_consumergroup_members",
-        "Members of a group.",
+        "Number of members in the group.",
         ((row.labels, row.members) for row in survey.groups),
     )
     yield gauge(
         "kafka_consumergroup_current_offset",
-        "What a group has committed for a partition.",
+        "The group's committed offset for the partition.",
         by_partition((row, row.committed.items()) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_lag",
-        "Records between what a group has committed and the high watermark.",
+        "The partition's high watermark minus the group's committed offset.",
         by_partition((row, lags(row, survey.ends)) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_current_offset_sum",
-        "What a group has committed for all partitions of a topic together.",
+        "Sum of the group's committed offsets over the topic's partitions.",
         ((row.labels, sum(row.committed.values())) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_lag_sum",
-        "Lag of a group in all partitions of a topic together.",
+        "Sum of the group's lag over the topic's partitions.",
         ((row.labels, sum(lag for _, lag in lags(row, survey.ends))) for row in survey.offsets),
     )
 
 
 def by_partition(rows: Iterable[tuple[OffsetsRow, Iterable[tuple[int, int]]]]) -> Iterator[Sample]:
     for row, values in rows:
-        beginning = row.labels[:-1]
+        prefix = row.labels[:-1]
         for index, value in values:
-            yield f'{beginning},partition="{index}"}}', value
+            yield f'{prefix},partition="{index}"}}', value
 
 
 def lags(row: OffsetsRow, ends: Ends) -> Iterator[tuple[int, int]]:
-    """By partition, where the end is known. What was committed may be newer than that."""
+    """Yield the lag of each partition with a known high watermark. A commit can be newer than that, so 0 is the minimum."""
     known = ends[row.topic]
     for index, committed in row.committed.items():
         end = known.get(index)
@@ -126,29 +130,29 @@ def lags(row: OffsetsRow, ends: Ends) -> Iterator[tuple[int, int]]:
             yield index, max(end - committed - row.done.get(index, 0), 0)
 
 
-# --- as the JMX exporter tells it ----------------------------------------------------------------------------------------
+# --- the JMX exporter's metrics
 
 
 def of_controller(broker: Services, survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
-    """0 at all brokers but the controller."""
+    """Yield the controller's metrics. The gauges are 0 on every other broker."""
     image = broker.metadata.image
-    controls = image.controller_id == broker.id
+    is_controller = image.controller_id == broker.id
 
-    def told(name: str, help: str, value: int) -> Family:
-        return gauge(f"kafka_controller_kafkacontroller_{name}", help, value if controls else 0)
+    def family(name: str, help: str, value: int) -> Family:
+        return gauge(f"kafka_controller_kafkacontroller_{name}", help, value if is_controller else 0)
 
-    yield told("activecontrollercount", "1 at the controller.", 1)
-    yield told("offlinepartitionscount", "Partitions that nobody leads.", survey.counts.offline)
-    yield told("globaltopiccount", "Topics of the cluster.", len(image.topics))
-    yield told("globalpartitioncount", "Partitions of the cluster.", survey.counts.partitions)
-    yield told(
+    yield family("activecontrollercount", "1 if this broker is the active controller, otherwise 0.", 1)
+    yield family("offlinepartitionscount", "Number of partitions without a leader.", survey.counts.offline)
+    yield family("globaltopiccount", "Number of topics in the cluster.", len(image.topics))
+    yield family("globalpartitioncount", "Number of partitions in the cluster.", survey.counts.partitions)
+    yield family(
         "preferredreplicaimbalancecount",
-        "Partitions that another than their first replica leads.",
+        "Number of partitions whose leader is not the preferred replica.",
         survey.counts.imbalanced,
     )
     yield counter(
         "kafka_controller_controllerstats_uncleanleaderelections_total",
-        "Elections that may have lost records, which this controller has made.",
+        "Unclean leader elections by this controller. Each may have lost records.",
         changes.unclean_elections,
     )
 
@@ -156,24 +160,24 @@ def of_controller(broker: Services, survey: Survey, changes: PartitionChanges) -
 def of_replicas(survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
     counts = survey.counts
 
-    def told(name: str, help: str, value: int) -> Family:
+    def family(name: str, help: str, value: int) -> Family:
         return gauge(f"kafka_server_replicamanager_{name}", help, value)
 
-    yield gauge("kafka_server_kafkaserver_brokerstate", "3: the broker serves.", RUNNING)
-    yield told("leadercount", "Partitions that this broker leads.", counts.leaders)
-    yield told("partitioncount", "Partitions that it has a replica of.", counts.replicas)
-    yield told("offlinereplicacount", "Replicas whose log cannot be opened.", counts.failed)
-    led = "Partitions that it leads and whose ISR is"
-    yield told("underreplicatedpartitions", f"{led} not whole.", counts.under_replicated)
-    yield told("underminisrpartitioncount", f"{led} too small for acks=all.", counts.under_min_isr)
-    yield told("atminisrpartitioncount", f"{led} as small as it may be.", counts.at_min_isr)
+    yield gauge("kafka_server_kafkaserver_brokerstate", "State of the broker; 3 means running.", RUNNING)
+    yield family("leadercount", "Number of partitions that this broker leads.", counts.leaders)
+    yield family("partitioncount", "Number of replicas assigned to this broker.", counts.replicas)
+    yield family("offlinereplicacount", "Number of replicas whose log cannot be opened.", counts.failed)
+    led = "Number of partitions that this broker leads whose ISR"
+    yield family("underreplicatedpartitions", f"{led} lacks a replica.", counts.under_replicated)
+    yield family("underminisrpartitioncount", f"{led} is below min.insync.replicas.", counts.under_min_isr)
+    yield family("atminisrpartitioncount", f"{led} is exactly at min.insync.replicas.", counts.at_min_isr)
 
-    for way, count in (("shrinks", changes.isr_shrinks), ("expands", changes.isr_expands)):
-        name = f"kafka_server_replicamanager_isr{way}_total"
-        yield counter(name, "Changes of the ISRs of partitions that it leads.", count)
+    for change, count in (("shrinks", changes.isr_shrinks), ("expands", changes.isr_expands)):
+        name = f"kafka_server_replicamanager_isr{change}_total"
+        yield counter(name, f"ISR {change} of the partitions that this broker leads.", count)
     yield gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
-        "Log directories that take no writes.",
+        "Number of log directories that cannot be written.",
         len(counts.failed_directories),
     )
 
@@ -181,19 +185,19 @@ def of_replicas(survey: Survey, changes: PartitionChanges) -> Iterator[Family]:
         samples = ((row.labels, value(row)) for row in survey.held)
         return gauge(f"kafka_cluster_partition_{name}", help, samples)
 
-    yield each("replicascount", "Replicas.", lambda row: len(row.image.replicas))
-    yield each("underminisr", "1 if the ISR is too small for acks=all.", lambda row: int(row.spare < 0))
-    yield each("atminisr", "1 if it is as small as it may be.", lambda row: int(row.spare == 0))
+    yield each("replicascount", "Number of assigned replicas.", lambda row: len(row.image.replicas))
+    yield each("underminisr", "1 if the ISR is below min.insync.replicas.", lambda row: int(row.spare < 0))
+    yield each("atminisr", "1 if the ISR is exactly at min.insync.replicas.", lambda row: int(row.spare == 0))
     sizes = ((row.labels, row.held.log.size_bytes) for row in survey.held if row.held is not None)
-    yield gauge("kafka_log_log_size", "Bytes of the log here.", sizes)
+    yield gauge("kafka_log_log_size", "Size of the partition's log on this broker, in bytes.", sizes)
 
 
 def of_topics(traffic: Traffic) -> Iterator[Family]:
-    """All together without a label, then each topic."""
+    """Yield the traffic counters. Each has an unlabelled total, followed by one sample per topic."""
     topics = list(traffic.topics.values())
     names = [labels(topic=each.name) for each in topics]
 
-    def told(name: str, help: str, field: str) -> Family:
+    def family(name: str, help: str, field: str) -> Family:
         values = [getattr(each, field) for each in topics]
         total = sum(values) + getattr(traffic.gone, field)
         return counter(
@@ -202,21 +206,23 @@ def of_topics(traffic: Traffic) -> Iterator[Family]:
             [("", total), *zip(names, values, strict=True)],
         )
 
-    yield told("messagesin", "Records that producers have written.", "messages_in")
-    yield told("bytesin", "Bytes of their batches.", "bytes_in")
-    yield told("bytesout", "Bytes of batches that consumers got.", "bytes_out")
-    yield told("totalproducerequests", "Batches that came.", "produces")
-    yield told("failedproducerequests", "Batches that were refused.", "failed_produces")
-    yield told("totalfetchrequests", "Reads of partitions.", "fetches")
-    yield told("failedfetchrequests", "Reads that failed.", "failed_fetches")
+    yield family("messagesin", "Records appended by producers.", "messages_in")
+    yield family("bytesin", "Bytes of record batches appended by producers.", "bytes_in")
+    yield family("bytesout", "Bytes of record batches sent to consumers.", "bytes_out")
+    yield family("totalproducerequests", "Produce requests, counted per partition.", "produces")
+    yield family(
+        "failedproducerequests", "Failed produce requests, counted per partition.", "failed_produces"
+    )
+    yield family("totalfetchrequests", "Partition reads for fetch requests.", "fetches")
+    yield family("failedfetchrequests", "Failed partition reads for fetch requests.", "failed_fetches")
     yield counter(
         "kafka_server_brokertopicmetrics_replicationbytesin_total",
-        "Bytes of batches that this broker has copied.",
+        "Bytes of record batches that this broker replicated from leaders.",
         traffic.replicated_in,
     )
     yield counter(
         "kafka_server_brokertopicmetrics_replicationbytesout_total",
-        "Bytes of batches that others have copied from it.",
+        "Bytes of record batches that this broker sent to followers.",
         traffic.replicated_out,
     )
 
@@ -225,12 +231,12 @@ def of_requests(traffic: Traffic) -> Iterator[Family]:
     known = traffic.requests().items()
     yield counter(
         "kafka_network_requestmetrics_requests_total",
-        "Requests, by their kind.",
+        "Requests handled, by request type.",
         [(labels(request=name), times.count) for name, times in known],
     )
     yield gauge(
         "kafka_network_requestmetrics_totaltimems",
-        "Milliseconds from a request to its answer, of the latest thousand of each kind.",
+        "Time from request to response in milliseconds, over the last 1,000 requests of each type.",
         (
             (labels(request=name, quantile=quantile), ms)
             for name, times in known
@@ -242,58 +248,60 @@ def of_requests(traffic: Traffic) -> Iterator[Family]:
 def of_connections(listeners: Iterable[Listener]) -> Iterator[Family]:
     yield gauge(
         "kafka_server_socket_server_metrics_connection_count",
-        "Connections of a listener.",
+        "Number of open connections on the listener.",
         [(labels(listener=each.name), len(each.connections)) for each in listeners],
     )
 
 
 def of_coordinator(survey: Survey) -> Iterator[Family]:
     name = "kafka_coordinator_group_groupmetadatamanager_numgroups"
-    yield gauge(name, "Groups that this broker coordinates.", len(survey.groups))
+    yield gauge(name, "Number of groups that this broker coordinates.", len(survey.groups))
     for state in GROUP_STATES:
-        yield gauge(name + state.lower(), f"Those of them that are {state}.", survey.states.get(state, 0))
+        yield gauge(name + state.lower(), f"Number of groups in state {state}.", survey.states.get(state, 0))
     yield gauge(
         "pykbroker_metrics_offsets_left_out",
-        "Committed offsets that are not told of, because there are too many.",
+        "Number of committed offsets omitted from this scrape because there are too many.",
         survey.left_out,
     )
 
 
 def of_clients(clients: Clients, left_out: int) -> Iterator[Family]:
-    """What they have pushed, under names that begin with kafka_client_."""
-    yield gauge("kafka_client_info", "Clients that push metrics.", clients.infos)
+    """Yield the metrics that clients have pushed, under names that begin with kafka_client_."""
+    yield gauge("kafka_client_info", "Always 1, for each client that pushes metrics.", clients.infos)
     for name, samples in sorted(clients.samples.items()):
-        yield Family(name, "untyped", "As the client has pushed it.", samples)
+        yield Family(name, "untyped", "A metric pushed by clients (KIP-714).", samples)
     yield counter(
         "pykbroker_metrics_of_clients_left_out_total",
-        "Values that clients have pushed, and for which there was no room.",
+        "Values pushed by clients that were dropped because a storage limit was reached.",
         left_out,
     )
 
 
 def of_process(process: OfProcess) -> Iterator[Family]:
-    """Dashboards ask for Java's memory, threads and garbage collector. They are told those of this process."""
+    """Yield the process metrics. Dashboards query the JVM's memory, threads and garbage collector, so those names are
+    used.
+    """
     figures, collector, idle = process
-    resting = "Part of its time in which the broker's one loop had nothing to do."
-    yield gauge("kafka_network_socketserver_networkprocessoravgidle_percent", resting, idle)
-    yield gauge("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", resting, idle)
-    yield counter("process_cpu_seconds_total", "Processor time, in seconds.", figures.cpu_s)
-    yield gauge("process_max_fds", "Most files and connections that may be open.", figures.most_files)
-    yield gauge("jvm_threads_current", "Threads of the process.", figures.threads)
+    idle_help = "Fraction of time that the broker's event loop was idle, from 0 to 1."
+    yield gauge("kafka_network_socketserver_networkprocessoravgidle_percent", idle_help, idle)
+    yield gauge("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", idle_help, idle)
+    yield counter("process_cpu_seconds_total", "CPU time used by the process, in seconds.", figures.cpu_s)
+    yield gauge("process_max_fds", "Limit on open files and connections.", figures.most_files)
+    yield gauge("jvm_threads_current", "Number of threads in the process.", figures.threads)
     gc = '{gc="python"}'
     yield Family(
         "jvm_gc_collection_seconds",
         "summary",
-        "Runs of Python's garbage collector.",
-        [(f"_count{gc}", collector.runs), (f"_sum{gc}", collector.ns / NS_OF_S)],
+        "Count and duration in seconds of Python's garbage collections.",
+        [(f"_count{gc}", collector.runs), (f"_sum{gc}", collector.ns / NS_PER_S)],
     )
     known = {
-        "process_open_fds": ("Open files and connections.", figures.open_files, ""),
-        "process_resident_memory_bytes": ("Memory in use.", figures.memory_bytes, ""),
-        "jvm_memory_used_bytes": ("Memory in use.", figures.memory_bytes, '{area="heap"}'),
-        "kafka_server_kafkaserver_linux_disk_read_bytes": ("Bytes read from disks.", figures.disk_read, ""),
+        "process_open_fds": ("Number of open files and connections.", figures.open_files, ""),
+        "process_resident_memory_bytes": ("Resident memory, in bytes.", figures.memory_bytes, ""),
+        "jvm_memory_used_bytes": ("Resident memory, in bytes.", figures.memory_bytes, '{area="heap"}'),
+        "kafka_server_kafkaserver_linux_disk_read_bytes": ("Bytes read from disk.", figures.disk_read, ""),
         "kafka_server_kafkaserver_linux_disk_write_bytes": (
-            "Bytes written to disks.",
+            "Bytes written to disk.",
             figures.disk_written,
             "",
         ),

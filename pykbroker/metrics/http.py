@@ -1,7 +1,7 @@
-"""HTTP for the tools of people who run a broker: they ask with GET or HEAD, and send nothing but a short head.
+"""A minimal HTTP server, built on h11, for GET and HEAD requests from monitoring tools.
 
-h11 reads and writes it. What a peer can make this hold or wait for is bounded: the head, the silence between two requests,
-the time in which an answer has to be taken, and the number of connections.
+Everything that a peer can make it hold or wait for is bounded: the size of the headers, the idle time between requests,
+the time to read a response, and the number of connections.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-LONGEST_HEAD = 16 * 1024  # bytes
+LONGEST_HEAD = 16 * 1024
 RECEIVE_BYTES = 4 * 1024
-HANDSHAKE_S = 10.0
-SILENCE_S = 120.0  # Prometheus keeps its connection from one scrape to the next
-ANSWER_S = 60.0  # in which a peer has to take its answer
+HANDSHAKE_TIMEOUT_S = 10.0
+IDLE_TIMEOUT_S = 120.0  # Prometheus keeps its connection open between scrapes.
+ANSWER_S = 60.0  # The time that a peer has to read a response.
 MOST_CONNECTIONS = 32
-ACCEPT_PAUSE_S = 0.1  # after the process ran out of file descriptors
+ACCEPT_PAUSE_S = 0.1  # The pause after the process runs out of file descriptors.
 TEXT = "text/plain; charset=utf-8"
-GZIP = 16  # in zlib's wbits: with the head and the end of a gzip file
+GZIP = 16  # This flag in zlib's wbits adds the gzip header and trailer.
 
 
 class HttpRequest(NamedTuple):
-    """headers: by their names in small letters."""
+    """A request, with header names in lower case."""
 
     path: str
     headers: Mapping[str, str]
 
 
 class Answer(NamedTuple):
-    """pieces: of the body, made while they are sent. encoding: Content-Encoding, if they have one."""
+    """A response. The body's `chunks` can be generated while it is sent. `encoding` is the Content-Encoding."""
 
     status: int
     pieces: Iterable[bytes]
@@ -49,11 +49,10 @@ class Answer(NamedTuple):
     encoding: str | None = None
 
 
-Answering = Callable[[HttpRequest], Awaitable[Answer]]
+RequestHandler = Callable[[HttpRequest], Awaitable[Answer]]
 
 
 def takes_gzip(accept_encoding: str) -> bool:
-    """By that header."""
     for each in accept_encoding.lower().split(","):
         name, *parameters = (part.strip() for part in each.split(";"))
         if name in ("gzip", "*"):
@@ -62,134 +61,135 @@ def takes_gzip(accept_encoding: str) -> bool:
 
 
 def gzipped(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Each as soon as it is there, so that others have their turn between two of them as before."""
+    """Compress each chunk as it arrives, so that the sender can still yield to other tasks between chunks."""
     compressor = zlib.compressobj(zlib.Z_BEST_SPEED, wbits=zlib.MAX_WBITS | GZIP)
-    for piece in pieces:
-        yield compressor.compress(piece) + compressor.flush(zlib.Z_SYNC_FLUSH)
+    for chunk in pieces:
+        yield compressor.compress(chunk) + compressor.flush(zlib.Z_SYNC_FLUSH)
     yield compressor.flush()
 
 
 def said(status: int, text: str) -> Answer:
-    """A line for people."""
+    """Return a response with one line of plain text."""
     return Answer(status, (f"{text}\n".encode(),))
 
 
-async def serve(port: ListeningSocket, answering: Answering, tls: ListenerTls | None = None) -> None:
-    """Until cancelled; closes the port. When there are too many connections, the most idle one makes room: whoever looks
-    after processes would end the broker if he was not let in.
+async def serve(port: ListeningSocket, handler: RequestHandler, tls: ListenerTls | None = None) -> None:
+    """Serve requests until cancelled, and then close the port.
+
+    At the connection limit, a new connection evicts the most idle one, because a supervisor would kill the broker if
+    its liveness probe could not connect.
     """
-    there: dict[Conversation, None] = {}  # in the order in which they came
+    connections: dict[HttpConnection, None] = {}  # In order of arrival.
     async with port, trio.open_nursery() as nursery:
         while True:
             try:
                 stream = await port.accept()
             except OSError as error:
-                logger.warning("the port of metrics can take no connection: %s", error.strerror)
+                logger.warning("Cannot accept a connection on the metrics port: %s", error.strerror)
                 await trio.sleep(ACCEPT_PAUSE_S)
                 continue
-            if len(there) >= MOST_CONNECTIONS:
-                most_idle = min(there, key=Conversation.busy_since)
+            if len(connections) >= MOST_CONNECTIONS:
+                most_idle = min(connections, key=HttpConnection.eviction_key)
                 most_idle.scope.cancel()
-                del there[most_idle]
-            conversation = Conversation(stream, answering, tls)
-            there[conversation] = None
-            nursery.start_soon(hold, conversation, there)
+                del connections[most_idle]
+            connection = HttpConnection(stream, handler, tls)
+            connections[connection] = None
+            nursery.start_soon(serve_connection, connection, connections)
 
 
-async def hold(conversation: Conversation, there: dict[Conversation, None]) -> None:
-    """One connection, to its end. Whatever goes wrong ends it, and nothing else."""
+async def serve_connection(connection: HttpConnection, connections: dict[HttpConnection, None]) -> None:
+    """Serve one connection. Any error closes only that connection."""
     try:
-        with conversation.scope:
-            await conversation.run()
+        with connection.scope:
+            await connection.run()
     except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
-        logger.debug("a connection to the port of metrics was lost", exc_info=True)
+        logger.debug("Lost a connection to the metrics port", exc_info=True)
     except Exception:
-        logger.exception("a bug ended a connection to the port of metrics")
+        logger.exception("Closing a connection to the metrics port after an unexpected error")
     finally:
-        there.pop(conversation, None)
+        connections.pop(connection, None)
 
 
-class Conversation:
-    """Requests and answers on one connection, one after the other."""
+class HttpConnection:
+    """One connection, whose requests are handled in order."""
 
-    def __init__(self, stream: trio.abc.Stream, answering: Answering, tls: ListenerTls | None) -> None:
+    def __init__(self, stream: trio.abc.Stream, handler: RequestHandler, tls: ListenerTls | None) -> None:
         self._tls = tls
         self._stream = stream
-        self._answering = answering
+        self._handler = handler
         self._http = h11.Connection(h11.SERVER, LONGEST_HEAD)
-        self._moved_at = trio.current_time()
+        self._active_at = trio.current_time()
         self.scope = trio.CancelScope()
 
-    def busy_since(self) -> tuple[bool, float]:
-        """Less for those that ask for nothing, and for those where nothing has moved for long."""
-        return self._http.their_state is not h11.IDLE, self._moved_at
+    def eviction_key(self) -> tuple[bool, float]:
+        """Return a sort key that puts idle connections first, and among equals the one that has been inactive longest."""
+        return self._http.their_state is not h11.IDLE, self._active_at
 
     async def run(self) -> None:
         async with self._stream:
             if self._tls is not None:
-                await self._begin_tls(self._tls)
-            await self._converse()
+                await self._start_tls(self._tls)
+            await self._serve_requests()
 
-    async def _begin_tls(self, tls: ListenerTls) -> None:
-        """Raises: trio.BrokenResourceError, ssl.SSLError, trio.TooSlowError."""
+    async def _start_tls(self, tls: ListenerTls) -> None:
         secured = trio.SSLStream(self._stream, tls.context, server_side=True, https_compatible=True)
-        with trio.fail_after(HANDSHAKE_S):
+        with trio.fail_after(HANDSHAKE_TIMEOUT_S):
             await secured.do_handshake()
         tls.check_suite(secured.cipher())
         self._stream = secured
 
-    async def _converse(self) -> None:
+    async def _serve_requests(self) -> None:
         while True:
             try:
-                event = await self._next()
+                event = await self._next_event()
                 if not isinstance(event, h11.Request):
-                    return  # the peer has gone
-                answer = await self._answer_to(event)
+                    return  # The peer closed the connection.
+                response = await self._handle(event)
                 has_body = not isinstance(self._http.next_event(), h11.EndOfMessage)
             except h11.RemoteProtocolError as error:
                 if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
                     await self._send(said(error.error_status_hint, str(error)), is_last=True)
                 return
             if has_body:
-                await self._send(said(413, "nothing is taken here"), is_last=True)
+                await self._send(said(413, "requests must not have a body"), is_last=True)
                 return
-            await self._send(answer, without_body=event.method == b"HEAD")
+            await self._send(response, without_body=event.method == b"HEAD")
             if self._http.our_state is not h11.DONE:
                 return
             self._http.start_next_cycle()
 
-    async def _next(self) -> object:
-        """Raises: h11.RemoteProtocolError; trio.TooSlowError after a long silence."""
-        with trio.fail_after(SILENCE_S):
+    async def _next_event(self) -> object:
+        """Return the next h11 event, or raise trio.TooSlowError after IDLE_TIMEOUT_S."""
+        with trio.fail_after(IDLE_TIMEOUT_S):
             while (event := self._http.next_event()) is h11.NEED_DATA:
                 self._http.receive_data(bytes(await self._stream.receive_some(RECEIVE_BYTES)))
-        self._moved_at = trio.current_time()
+        self._active_at = trio.current_time()
         return event
 
-    async def _answer_to(self, request: h11.Request) -> Answer:
+    async def _handle(self, request: h11.Request) -> Answer:
         if request.method not in (b"GET", b"HEAD"):
-            return said(405, "ask with GET")
+            return said(405, "only GET and HEAD are allowed")
         headers = {name.decode("ascii"): value.decode("latin-1") for name, value in request.headers}
         path = request.target.decode("ascii").partition("?")[0]
-        return await self._answering(HttpRequest(path, headers))
+        return await self._handler(HttpRequest(path, headers))
 
-    async def _send(self, answer: Answer, is_last: bool = False, without_body: bool = False) -> None:
-        headers = [("Content-Type", answer.content_type), ("Cache-Control", "no-store")]
-        if answer.encoding is not None:
-            headers.append(("Content-Encoding", answer.encoding))
-        if isinstance(answer.pieces, tuple):
-            headers.append(("Content-Length", str(sum(map(len, answer.pieces)))))
+    async def _send(self, response: Answer, is_last: bool = False, without_body: bool = False) -> None:
+        headers = [("Content-Type", response.content_type), ("Cache-Control", "no-store")]
+        if response.encoding is not None:
+            headers.append(("Content-Encoding", response.encoding))
+        if isinstance(response.pieces, tuple):
+            headers.append(("Content-Length", str(sum(map(len, response.pieces)))))
         if is_last:
             headers.append(("Connection", "close"))
-        reason = HTTPStatus(answer.status).phrase
+        reason = HTTPStatus(response.status).phrase
         with trio.fail_after(ANSWER_S):
-            await self._write(h11.Response(status_code=answer.status, reason=reason, headers=headers))
-            for piece in () if without_body else answer.pieces:
-                await self._write(h11.Data(data=piece))
+            await self._write(h11.Response(status_code=response.status, reason=reason, headers=headers))
+            for chunk in () if without_body else response.pieces:
+                await self._write(h11.Data(data=chunk))
             await self._write(h11.EndOfMessage())
 
     async def _write(self, event: h11.Event) -> None:
         data = self._http.send(event)
         if data:
             await self._stream.send_all(data)
-            self._moved_at = trio.current_time()
+            self._active_at = trio.current_time()

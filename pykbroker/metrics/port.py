@@ -1,7 +1,7 @@
-"""The port where a broker tells how it is: /metrics for Prometheus, /ready and /live for whoever looks after processes.
+"""The metrics port: /metrics for Prometheus, and /ready and /live for health probes. See docs/metrics.md.
 
-It is open from the start on: /ready says what the broker is still doing. Behind SSL:// it speaks TLS, by the settings of a
-listener that is called METRICS. docs/metrics.md is the manual.
+The port opens at the beginning of startup, so that /ready can report what the broker is still doing. With the prefix
+SSL:// it uses TLS, configured like a listener named METRICS.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 SETTING = "pykbroker.metrics.listen"
-LISTENER, SECURE = "METRICS", "SSL://"
+LISTENER, TLS_PREFIX = "METRICS", "SSL://"
 LOOPBACK = "127.0.0.1"
-SCRAPES_AT_ONCE = 2
-PAGES = "/metrics, /ready and /live"
+MAX_CONCURRENT_SCRAPES = 2
+PATHS = "/metrics, /ready and /live"
 
 
-class Told(Services, Protocol):
-    """A broker, as this port needs it."""
+class MonitoredBroker(Services, Protocol):
+    """The parts of a broker that the metrics port uses."""
 
     ports: Ports
 
@@ -54,38 +54,38 @@ class Told(Services, Protocol):
 
 
 class Metrics:
-    """Of one broker; bound at once, and served by `run`."""
+    """A broker's metrics endpoint. The constructor binds the port, and `run` serves it."""
 
-    def __init__(self, broker: Told, config: BrokerConfig, world: World, address: str) -> None:
-        """address: HOST:PORT, or a port of the loopback; for TLS behind SSL://. Raises: StartError."""
+    def __init__(self, broker: MonitoredBroker, config: BrokerConfig, world: World, address: str) -> None:
+        """Bind `address`, or raise StartError. It is HOST:PORT or a loopback port, with the prefix SSL:// for TLS."""
         self._broker = broker
         self._world = world
         self.traffic = Traffic(world.clock)
         self._idleness = Idleness(world.clock)
         self._collector = CollectorTimes(world.clock)
-        self._scrapes = trio.CapacityLimiter(SCRAPES_AT_ONCE)
+        self._scrapes = trio.CapacityLimiter(MAX_CONCURRENT_SCRAPES)
         self._changes = PartitionChanges(config.integer("broker.id"))
         self.telemetry = ClientTelemetry(config.integer("telemetry.max.bytes"))
-        place = address.removeprefix(SECURE)
-        whole = f"{LOOPBACK}:{place}" if place.isdecimal() else place
-        if split_address(whole) is None:
+        host_port = address.removeprefix(TLS_PREFIX)
+        full_address = f"{LOOPBACK}:{host_port}" if host_port.isdecimal() else host_port
+        if split_address(full_address) is None:
             raise ConfigError(
                 SETTING,
                 address,
-                "not a port, nor HOST:PORT; give for example 9308, 0.0.0.0:9308 or SSL://0.0.0.0:9308",
+                "not a port or HOST:PORT; give for example 9308, 0.0.0.0:9308 or SSL://0.0.0.0:9308",
             )
         self._tls: ListenerTls | None = None
-        if place != address:
+        if host_port != address:
             from pykbroker.server.net.tls_settings import ListenerTls
 
-            # As on a listener with logins, certificates are asked for only by a setting of its own: probes have none.
+            # As on a SASL listener, only a listener-prefixed setting requests client certificates. Probes have none.
             self._tls = ListenerTls(ListenerSettings(config, LISTENER), DiskFiles(), by_login=True)
-        self.port: ListeningSocket = bind_option(world.network, SETTING, whole)
+        self.port: ListeningSocket = bind_option(world.network, SETTING, full_address)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Serve the port until cancelled."""
         scheme = "http" if self._tls is None else "https"
-        logger.info("%s are on %s://%s:%d", PAGES, scheme, bracketed(self.port.host), self.port.port)
+        logger.info("Serving %s on %s://%s:%d", PATHS, scheme, bracketed(self.port.host), self.port.port)
         self._collector.watch()
         try:
             async with trio.open_nursery() as nursery:
@@ -100,24 +100,24 @@ class Metrics:
             self._collector.leave()
 
     def image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Takes the subscriptions to metrics of clients, and counts what happens to partitions."""
+        """Apply changed client metrics subscriptions, and count partition changes."""
         if any(entity.startswith(ENTITIES) for entity in new.configs.changed_since(old.configs)):
             self.telemetry.take_settings(new.configs)
         self._changes.note(old, new)
 
     async def answer(self, request: HttpRequest) -> Answer:
         if request.path == "/live":
-            return said(200, "the broker runs")
-        why = self._broker.unready()
+            return said(200, "the broker is running")
+        reason = self._broker.unready()
         if request.path == "/ready":
-            return said(200, "the broker serves clients") if why is None else said(503, why)
+            return said(200, "the broker is ready") if reason is None else said(503, reason)
         if request.path == "/metrics":
-            return said(503, why) if why is not None else await self._metrics(request)
-        return said(404, f"there are {PAGES}")
+            return said(503, reason) if reason is not None else await self._metrics(request)
+        return said(404, f"not found; the available paths are {PATHS}")
 
     async def _metrics(self, request: HttpRequest) -> Answer:
         async with self._scrapes:
-            found = await survey(self._broker)
+            snapshot = await survey(self._broker)
             figures = await self._world.threads.run(process_figures)
         image, replicas = self._broker.metadata.image, self._broker.replicas
         self.traffic.forget(
@@ -125,27 +125,27 @@ class Metrics:
         )
         clients = await survey_clients(self.telemetry.pushed, self._world.clock)
         process = families.OfProcess(figures, self._collector, self._idleness.part())
-        is_open = exposition.is_open(request.headers.get("accept", ""))
+        is_openmetrics = exposition.is_open(request.headers.get("accept", ""))
         text = exposition.pieces(
-            self._families(found, clients, process), self._world.clock.monotonic_ms, is_open
+            self._families(snapshot, clients, process), self._world.clock.monotonic_ms, is_openmetrics
         )
-        kind = exposition.OPEN if is_open else exposition.PLAIN
+        content_type = exposition.OPEN if is_openmetrics else exposition.PLAIN
         if takes_gzip(request.headers.get("accept-encoding", "")):
-            return Answer(200, gzipped(text), kind, "gzip")
-        return Answer(200, text, kind)
+            return Answer(200, gzipped(text), content_type, "gzip")
+        return Answer(200, text, content_type)
 
     def _families(
-        self, found: Survey, clients: Clients, process: families.OfProcess
+        self, snapshot: Survey, clients: Clients, process: families.OfProcess
     ) -> Iterator[exposition.Family]:
         broker = self._broker
         yield from families.of_cluster(broker)
-        yield from families.of_partitions(found)
-        yield from families.of_groups(found)
-        yield from families.of_controller(broker, found, self._changes)
-        yield from families.of_replicas(found, self._changes)
+        yield from families.of_partitions(snapshot)
+        yield from families.of_groups(snapshot)
+        yield from families.of_controller(broker, snapshot, self._changes)
+        yield from families.of_replicas(snapshot, self._changes)
         yield from families.of_topics(self.traffic)
         yield from families.of_requests(self.traffic)
         yield from families.of_connections(broker.ports.listeners)
-        yield from families.of_coordinator(found)
+        yield from families.of_coordinator(snapshot)
         yield from families.of_process(process)
         yield from families.of_clients(clients, self.telemetry.pushed.left_out)

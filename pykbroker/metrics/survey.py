@@ -1,10 +1,11 @@
-"""What a scrape looks at, gathered in short turns: the partitions, and the groups that this broker coordinates.
+"""Collection of the partition and group state for one scrape, yielding to other tasks regularly.
 
-The broker that leads a partition tells of it, the one that leads a topic's first partition of the topic, and the coordinator
-of a group of the group. So sums over all brokers count nothing twice. Of what nobody leads the controller tells.
+Each object is reported by one broker, so that sums over all brokers count nothing twice: a partition by its leader, a
+topic by the leader of its first partition, and a group by its coordinator. The controller reports partitions without a
+leader.
 
-A group may read partitions that other brokers lead. Where this broker has a replica, that says how far the partition goes;
-else its leader is asked. If he does not answer in time, the lag there stays untold.
+A group can consume partitions that other brokers lead. The high watermark then comes from a local replica if there is
+one, and otherwise from the leader. If the leader does not respond in time, that partition's lag is omitted.
 """
 
 from __future__ import annotations
@@ -29,24 +30,27 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-PATIENCE_S = 3.0  # with a leader that is asked how far its partitions go
-MOST_OFFSETS = 200_000  # of groups that are told of
+REQUEST_TIMEOUT_S = 3.0  # For requests to partition leaders and share coordinators.
+MAX_OFFSETS = 200_000  # The limit on committed offsets per scrape.
 
 
 Ends = dict[str, dict[int, int]]
-"""High watermarks by topic and partition, as far as they can be known."""
+"""The known high watermarks, by topic and partition."""
 
 
 class TopicRow(NamedTuple):
-    """labels: as they stand behind a metric's name."""
+    """A topic. In all rows, `labels` is the formatted text that follows the metric's name."""
 
     labels: str
     partitions: int
 
 
 class PartitionRow(NamedTuple):
-    """image: as the cluster knows it. held: this broker's replica; None if it has none, or its log is shut. spare: in-sync
-    replicas above min.insync.replicas; 1 where another broker leads, which has to know.
+    """A partition.
+
+    Attributes:
+        replica: The local replica, or None if there is none or its log is offline.
+        spare: The size of the ISR minus min.insync.replicas. It is 1 on a follower, because the leader reports this.
     """
 
     labels: str
@@ -55,11 +59,17 @@ class PartitionRow(NamedTuple):
     spare: int
 
 
-class Counts:
-    """Partitions. Of the whole cluster: all, those without a leader (offline), and those that another than their first
-    replica leads (imbalanced). Of this broker: those that it has a replica of, and among them those whose log is shut
-    (failed); those that it leads, and among them those with an ISR that is not whole, too small for acks=all, or as small as
-    it may be. failed_directories: of logs here that cannot be written.
+class PartitionCounts:
+    """Numbers of partitions.
+
+    Attributes:
+        partitions: All partitions in the cluster.
+        offline: Those without a leader.
+        imbalanced: Those whose leader is not the preferred replica.
+        replicas: The replicas assigned to this broker.
+        failed: Those whose log cannot be opened.
+        failed_directories: The local log directories that cannot be written.
+        leaders: The partitions that this broker leads. The remaining counts are subsets of these.
     """
 
     def __init__(self) -> None:
@@ -68,7 +78,7 @@ class Counts:
         self.failed_directories: set[str] = set()
         self.leaders = self.under_replicated = self.under_min_isr = self.at_min_isr = 0
 
-    def note_led(self, image: PartitionImage, spare: int) -> None:
+    def add_leader(self, image: PartitionImage, spare: int) -> None:
         self.leaders += 1
         self.under_replicated += len(image.isr) < len(image.replicas)
         self.under_min_isr += spare < 0
@@ -81,8 +91,11 @@ class GroupRow(NamedTuple):
 
 
 class OffsetsRow(NamedTuple):
-    """What a group has committed for a topic. labels: its own and the topic's. committed: by partition; of a share group,
-    where it begins. done: how many records behind that it is done with.
+    """A group's offsets for one topic.
+
+    Attributes:
+        committed: The committed offset of each partition, or the start offset for a share group.
+        done: For a share group, the number of completed records after the start offset.
     """
 
     labels: str
@@ -92,14 +105,19 @@ class OffsetsRow(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """topics, led: what this broker tells of. held: partitions that it has a replica of. states: how many groups each has.
-    left_out: offsets of groups, because there are too many.
+    """The state that one scrape reports.
+
+    Attributes:
+        topics, led: The topics and partitions that this broker reports.
+        hosted: The partitions that have a replica on this broker.
+        states: The number of groups in each state.
+        omitted: The number of offsets that were omitted because of MAX_OFFSETS.
     """
 
     topics: list[TopicRow]
     led: list[PartitionRow]
     held: list[PartitionRow]
-    counts: Counts
+    counts: PartitionCounts
     groups: list[GroupRow]
     states: Mapping[str, int]
     offsets: list[OffsetsRow]
@@ -108,14 +126,14 @@ class Survey(NamedTuple):
 
 
 async def survey(broker: Services) -> Survey:
-    """As the broker is now. It takes a moment, in which others have their turns."""
+    """Collect the broker's current state. Other tasks run meanwhile, so the result is not atomic."""
     topics: list[TopicRow] = []
     led: list[PartitionRow] = []
     held: list[PartitionRow] = []
-    counts = Counts()
+    counts = PartitionCounts()
     turns = Turns(broker.clock)
-    image, me = broker.metadata.image, broker.id
-    is_controller = image.controller_id == me
+    image, broker_id = broker.metadata.image, broker.id
+    is_controller = image.controller_id == broker_id
     for name, topic in image.topics.items():
         await turns.others()
         text = f"{{topic={quoted(name)}"
@@ -125,30 +143,30 @@ async def survey(broker: Services) -> Survey:
                 counts.offline += 1
             elif each.leader != each.replicas[0]:
                 counts.imbalanced += 1
-            is_told = each.leader == me or (is_controller and each.leader == NO_LEADER)
-            if is_told and not each.index:
+            is_reported = each.leader == broker_id or (is_controller and each.leader == NO_LEADER)
+            if is_reported and not each.index:
                 topics.append(TopicRow(text + "}", len(topic.partitions)))
-            if not is_told and me not in each.replicas:
+            if not is_reported and broker_id not in each.replicas:
                 continue
             await turns.others()
-            replica = open_replica(broker, name, each.index) if me in each.replicas else None
+            replica = open_replica(broker, name, each.index) if broker_id in each.replicas else None
             spare = 1 if replica is None else spare_replicas(replica)
             row = PartitionRow(f'{text},partition="{each.index}"}}', each, replica, spare)
-            if is_told:
+            if is_reported:
                 led.append(row)
-            if each.leader == me:
-                counts.note_led(each, spare)
-            if me in each.replicas:
+            if each.leader == broker_id:
+                counts.add_leader(each, spare)
+            if broker_id in each.replicas:
                 counts.replicas += 1
                 counts.failed += replica is None
                 if replica is not None and (replica.faults.write_failed or replica.is_offline):
                     counts.failed_directories.add(directory_of(replica))
                 held.append(row)
-    groups, states = await survey_groups(broker, turns)
-    offsets, left_out = await survey_offsets(broker, turns)
-    with trio.move_on_after(PATIENCE_S):
-        left_out += await survey_shared(broker, offsets, turns)
-    ends = await ends_of(broker, offsets, turns)
+    groups, states = await collect_groups(broker, turns)
+    offsets, left_out = await collect_offsets(broker, turns)
+    with trio.move_on_after(REQUEST_TIMEOUT_S):
+        left_out += await collect_share_offsets(broker, offsets, turns)
+    ends = await collect_high_watermarks(broker, offsets, turns)
     return Survey(topics, led, held, counts, groups, states, offsets, ends, left_out)
 
 
@@ -159,49 +177,50 @@ def spare_replicas(partition: Partition) -> int:
 
 
 def open_replica(broker: Services, topic: str, index: int) -> Partition | None:
-    """A log that rests since the start is opened: it is part of what there is."""
+    """Return the local replica, opening its log if it has not been used since startup, or None if that fails."""
     try:
         return broker.replicas.partition(topic, index)
     except ApiError:
         return None
 
 
-async def survey_groups(broker: Services, turns: Turns) -> tuple[list[GroupRow], dict[str, int]]:
-    """The groups, and how many are in which state."""
+async def collect_groups(broker: Services, turns: Turns) -> tuple[list[GroupRow], dict[str, int]]:
+    """Return the groups, and the number of groups in each state."""
     groups: list[GroupRow] = []
     states: dict[str, int] = {}
     for machine in broker.groups.machines():
-        found = [(each.group_id, each.state.value, len(each.members)) for each in machine.groups.values()]
-        for group_id, state, members in found:
+        rows = [(each.group_id, each.state.value, len(each.members)) for each in machine.groups.values()]
+        for group_id, state, members in rows:
             await turns.others()
             states[state] = states.get(state, 0) + 1
             groups.append(GroupRow(f"{{consumergroup={quoted(group_id)}}}", members))
     return groups, states
 
 
-async def survey_offsets(broker: Services, turns: Turns) -> tuple[list[OffsetsRow], int]:
-    """What groups have committed, and how many of these offsets are left out."""
-    found: list[OffsetsRow] = []
+async def collect_offsets(broker: Services, turns: Turns) -> tuple[list[OffsetsRow], int]:
+    """Return the committed offsets, and the number omitted."""
+    rows: list[OffsetsRow] = []
     count = left_out = 0
     for machine in broker.groups.machines():
         for group_id, topics in list(machine.offsets.by_group.items()):
             text = f"{{consumergroup={quoted(group_id)},topic="
             for topic, partitions in list(topics.items()):
                 await turns.others()
-                if count + len(partitions) > MOST_OFFSETS:
+                if count + len(partitions) > MAX_OFFSETS:
                     left_out += len(partitions)
                     continue
                 count += len(partitions)
                 committed = {index: stored.offset for index, stored in partitions.items()}
-                found.append(OffsetsRow(f"{text}{quoted(topic)}}}", topic, committed))
-    return found, left_out
+                rows.append(OffsetsRow(f"{text}{quoted(topic)}}}", topic, committed))
+    return rows, left_out
 
 
-async def survey_shared(broker: Services, found: list[OffsetsRow], turns: Turns) -> int:
-    """Adds where share groups stand, as far as there is room: who keeps that may be another broker. Returns how many
-    partitions are left out.
+async def collect_share_offsets(broker: Services, rows: list[OffsetsRow], turns: Turns) -> int:
+    """Add the offsets of share groups to `rows`, and return the number of partitions omitted because of MAX_OFFSETS.
+
+    The share coordinator can be another broker, so this may wait for the network.
     """
-    room = MOST_OFFSETS - sum(len(each.committed) for each in found)
+    remaining = MAX_OFFSETS - sum(len(each.committed) for each in rows)
     left_out = 0
     names = broker.metadata.image.topic_names
     for machine in broker.groups.machines():
@@ -212,45 +231,45 @@ async def survey_shared(broker: Services, found: list[OffsetsRow], turns: Turns)
                 partitions = tuple(made.partitions)
                 if topic_id not in names:
                     continue
-                if len(partitions) > room:
+                if len(partitions) > remaining:
                     left_out += len(partitions)
                     continue
-                room -= len(partitions)
-                stands = await shared_offsets(broker, group.group_id, topic_id, partitions)
+                remaining -= len(partitions)
+                share_offsets = await read_share_offsets(broker, group.group_id, topic_id, partitions)
                 text = f"{{consumergroup={quoted(group.group_id)},topic={quoted(names[topic_id])}}}"
-                starts = {index: start for index, (start, _) in stands.items()}
-                done = {index: count for index, (_, count) in stands.items()}
-                found.append(OffsetsRow(text, names[topic_id], starts, done))
+                starts = {index: start for index, (start, _) in share_offsets.items()}
+                done = {index: count for index, (_, count) in share_offsets.items()}
+                rows.append(OffsetsRow(text, names[topic_id], starts, done))
     return left_out
 
 
-async def shared_offsets(
+async def read_share_offsets(
     broker: Services, group_id: str, topic_id: bytes, partitions: Iterable[int]
 ) -> dict[int, tuple[int, int]]:
-    """Where a share group begins, and with how many records behind that it is done, by partition."""
-    from pykbroker.core.share_state.commands import Summarize  # few have share groups
+    """Return each partition's start offset and the number of completed records after it."""
+    from pykbroker.core.share_state.commands import Summarize  # Few brokers have share groups.
     from pykbroker.core.share_state.records import UNKNOWN, ShareKey
 
     keys = [ShareKey(group_id, topic_id, index) for index in partitions]
-    answers = await broker.sharing.states.ask([Summarize(key) for key in keys])
+    responses = await broker.sharing.states.ask([Summarize(key) for key in keys])
     return {
         key.partition: (each.start_offset, max(each.done, 0))
-        for key, each in zip(keys, answers, strict=True)
+        for key, each in zip(keys, responses, strict=True)
         if not each.error and each.start_offset != UNKNOWN
     }
 
 
-async def ends_of(broker: Services, offsets: Iterable[OffsetsRow], turns: Turns) -> Ends:
-    """Of all partitions for which something is committed."""
-    found: Ends = {}
-    wanted: dict[str, set[int]] = {}
+async def collect_high_watermarks(broker: Services, offsets: Iterable[OffsetsRow], turns: Turns) -> Ends:
+    """Return the high watermarks of the partitions that have a committed offset."""
+    watermarks: Ends = {}
+    needed: dict[str, set[int]] = {}
     for row in offsets:
         await turns.others()
-        wanted.setdefault(row.topic, set()).update(row.committed)
-    elsewhere: dict[int, list[TopicPartition]] = {}
+        needed.setdefault(row.topic, set()).update(row.committed)
+    by_leader: dict[int, list[TopicPartition]] = {}
     image = broker.metadata.image
-    for topic, indexes in wanted.items():
-        ends = found[topic] = {}
+    for topic, indexes in needed.items():
+        ends = watermarks[topic] = {}
         for index in indexes:
             await turns.others()
             partition = image.partition(topic, index)
@@ -259,21 +278,23 @@ async def ends_of(broker: Services, offsets: Iterable[OffsetsRow], turns: Turns)
             if broker.id in partition.replicas and (held := open_replica(broker, topic, index)) is not None:
                 ends[index] = held.high_watermark
             elif partition.leader not in (broker.id, NO_LEADER):
-                elsewhere.setdefault(partition.leader, []).append((topic, index))
-    if elsewhere:
+                by_leader.setdefault(partition.leader, []).append((topic, index))
+    if by_leader:
         async with trio.open_nursery() as nursery:
-            for leader, places in elsewhere.items():
-                nursery.start_soon(ask_leader, broker, leader, places, found)
-    return found
+            for leader, partitions in by_leader.items():
+                nursery.start_soon(fetch_high_watermarks, broker, leader, partitions, watermarks)
+    return watermarks
 
 
-async def ask_leader(broker: Services, leader: int, places: list[TopicPartition], found: Ends) -> None:
-    from pykbroker.server.peers.log_requests import high_watermarks  # a broker that is alone asks nobody
+async def fetch_high_watermarks(
+    broker: Services, leader: int, partitions: list[TopicPartition], watermarks: Ends
+) -> None:
+    from pykbroker.server.peers.log_requests import high_watermarks  # A single broker never needs this.
 
     try:
-        ends = await high_watermarks(broker.peers.shared(leader, "metrics"), places, PATIENCE_S)
+        ends = await high_watermarks(broker.peers.shared(leader, "metrics"), partitions, REQUEST_TIMEOUT_S)
     except OSError as error:
-        logger.debug("broker %d does not say how far its partitions go: %s", leader, error)
+        logger.debug("Cannot fetch high watermarks from broker %d: %s", leader, error)
         return
     for (topic, index), end in ends.items():
-        found[topic][index] = end
+        watermarks[topic][index] = end

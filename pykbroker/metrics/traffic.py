@@ -1,8 +1,9 @@
-"""What comes in and goes out, counted while it does: records and bytes of each topic, requests of each API and their times.
+"""Counters of records and bytes per topic, and of requests and their latency per API.
 
-A broker without the port of metrics has none of this in its way. With it, the partition itself counts each batch that is
-written (`CountedPartition`), whatever its format, and what stands around a handler counts its requests. Either takes less
-than a microsecond. (Kafka: BrokerTopicMetrics, RequestMetrics)
+Without a metrics port, none of this is on the request path. With one, `CountedPartition` counts each appended batch,
+whatever its format, and a wrapper around each handler counts requests. Each takes less than a microsecond.
+
+Kafka counterparts: BrokerTopicMetrics, RequestMetrics.
 """
 
 from __future__ import annotations
@@ -24,12 +25,12 @@ if TYPE_CHECKING:
 
 FETCH = 1
 CONSUMERS, FOLLOWERS = "FetchConsumer", "FetchFollower"
-TIMES_KEPT = 1000  # the latest of each kind of request, of which the quantiles are told
-NS_OF_MS = 1_000_000
+LATENCY_SAMPLES = 1000  # The quantiles cover this many recent requests of each type.
+NS_PER_MS = 1_000_000
 
 
 class TopicTraffic:
-    """Of one topic, since this broker has started. Bytes are those of record batches, as they were sent."""
+    """One topic's traffic since startup. Byte counts are the sizes of record batches as they were sent."""
 
     __slots__ = (
         "bytes_in",
@@ -54,28 +55,33 @@ class TopicTraffic:
 
 
 class RequestTimes:
-    """Of one kind of request."""
+    """The count and recent latencies of one request type."""
 
     __slots__ = ("count", "latest_ns")
 
     def __init__(self) -> None:
         self.count = 0
-        self.latest_ns: deque[int] = deque(maxlen=TIMES_KEPT)
+        self.latest_ns: deque[int] = deque(maxlen=LATENCY_SAMPLES)
 
-    def note(self, ns: int) -> None:
+    def record(self, ns: int) -> None:
         self.count += 1
         self.latest_ns.append(ns)
 
-    def quantiles_ms(self, wanted: Iterable[float]) -> list[tuple[float, float]]:
-        """With their numbers; none before the first request."""
+    def quantiles_ms(self, quantiles: Iterable[float]) -> list[tuple[float, float]]:
+        """Return each quantile with its latency, or an empty list before the first request."""
         times = sorted(self.latest_ns)
-        return [(each, times[int(each * (len(times) - 1))] / NS_OF_MS) for each in wanted] if times else []
+        return (
+            [(each, times[int(each * (len(times) - 1))] / NS_PER_MS) for each in quantiles] if times else []
+        )
 
 
 class Traffic:
-    """Of one broker. topics: by their ids. gone: of all topics that are no more, so that the sums never go back.
+    """One broker's traffic.
 
-    replicated_in, replicated_out: bytes between brokers.
+    Attributes:
+        topics: The counters by topic ID.
+        deleted: The sum of all deleted topics, so that totals never decrease.
+        replicated_in, replicated_out: Bytes replicated from leaders and to followers.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -84,65 +90,65 @@ class Traffic:
         self._by_name: dict[str, TopicTraffic] = {}
         self.gone = TopicTraffic("")
         self.replicated_in = self.replicated_out = 0
-        self._requests: dict[str, RequestTimes] = {}  # by Kafka's names of them
+        self._requests: dict[str, RequestTimes] = {}  # By Kafka's request name.
 
     def new_partition(self, topic: str, topic_id: bytes, *rest: Any) -> Partition:
-        """What a broker makes in place of a Partition."""
+        """Create a partition that counts its traffic. The broker calls this instead of `Partition`."""
         partition = CountedPartition(topic, topic_id, *rest)
         partition.traffic = self
         partition.counts = self.topics.get(topic_id) or self._new_topic(topic, topic_id)
         return partition
 
     def _new_topic(self, name: str, topic_id: bytes) -> TopicTraffic:
-        made = self.topics[topic_id] = self._by_name[name] = TopicTraffic(name)
-        return made
+        counts = self.topics[topic_id] = self._by_name[name] = TopicTraffic(name)
+        return counts
 
-    def forget(self, is_gone: Callable[[str, bytes], bool]) -> None:
-        """Topics that are no more."""
+    def forget(self, is_deleted: Callable[[str, bytes], bool]) -> None:
+        """Move the counters of deleted topics into `deleted`."""
         for topic_id, counts in list(self.topics.items()):
-            if is_gone(counts.name, topic_id):
+            if is_deleted(counts.name, topic_id):
                 self.gone.add(self.topics.pop(topic_id))
                 if self._by_name.get(counts.name) is counts:
                     del self._by_name[counts.name]
 
-    # requests
+    # Requests
 
     def times_of(self, request: str) -> RequestTimes:
         return self._requests.setdefault(request, RequestTimes())
 
     def requests(self) -> dict[str, RequestTimes]:
-        """By Kafka's names, which has all fetches together beside those of consumers and of followers."""
-        consumers, followers, every = self.times_of(CONSUMERS), self.times_of(FOLLOWERS), RequestTimes()
-        every.count = consumers.count + followers.count
-        every.latest_ns = deque((*consumers.latest_ns, *followers.latest_ns))
-        found = self._requests | {"Fetch": every}
-        return {name: times for name, times in sorted(found.items()) if times.count}
+        """Return the statistics by Kafka's request name. "Fetch" combines FetchConsumer and FetchFollower."""
+        consumers, followers, combined = self.times_of(CONSUMERS), self.times_of(FOLLOWERS), RequestTimes()
+        combined.count = consumers.count + followers.count
+        combined.latest_ns = deque((*consumers.latest_ns, *followers.latest_ns))
+        by_name = self._requests | {"Fetch": combined}
+        return {name: times for name, times in sorted(by_name.items()) if times.count}
 
     def around(self, bound: Bound) -> Callable[..., Any]:
-        """See `pykbroker.api.dispatch.Around`."""
+        """Return the handler of `bound`, wrapped to count and time its requests."""
         if bound.api.key == FETCH:
             return CountedFetch(self, bound)
         handle, cls, times, work_ns = bound.handle, bound.cls, self.times_of(bound.api.name), self._work_ns
 
-        async def wait(waiting: Awaitable[Any], began_ns: int) -> Any:
+        async def wait(waiting: Awaitable[Any], start_ns: int) -> Any:
             try:
                 return await waiting
             finally:
-                times.note(work_ns() - began_ns)
+                times.record(work_ns() - start_ns)
 
         def counted(ctx: Context, request: Any) -> Any:
-            began_ns = work_ns()
+            start_ns = work_ns()
             response = handle(ctx, request)
             if response is None or response.__class__ is cls:
-                times.note(work_ns() - began_ns)
+                times.record(work_ns() - start_ns)
                 return response
-            return wait(response, began_ns)
+            return wait(response, start_ns)
 
         return counted
 
 
 class CountedFetch:
-    """Stands in for the handler of Fetch. Consumers and followers are counted apart."""
+    """A wrapper for the Fetch handler that counts consumers and followers separately."""
 
     def __init__(self, traffic: Traffic, bound: Bound) -> None:
         self._traffic = traffic
@@ -153,42 +159,42 @@ class CountedFetch:
         self._consumers, self._followers = map(traffic.times_of, (CONSUMERS, FOLLOWERS))
 
     def __call__(self, ctx: Context, request: Any) -> Any:
-        began_ns = self._work_ns()
+        start_ns = self._work_ns()
         response = self._handle(ctx, request)
         if response.__class__ is self._cls:
-            self._note(request, response, began_ns)
+            self._record(request, response, start_ns)
             return response
-        return self._wait(request, response, began_ns)
+        return self._wait(request, response, start_ns)
 
-    async def _wait(self, request: Any, waiting: Awaitable[Any], began_ns: int) -> Any:
+    async def _wait(self, request: Any, waiting: Awaitable[Any], start_ns: int) -> Any:
         response = await waiting
-        self._note(request, response, began_ns)
+        self._record(request, response, start_ns)
         return response
 
-    def _note(self, request: Any, response: Any, began_ns: int) -> None:
-        ns = self._work_ns() - began_ns
+    def _record(self, request: Any, response: Any, start_ns: int) -> None:
+        ns = self._work_ns() - start_ns
         traffic = self._traffic
         replica_id = request.replica_id if self._version < 15 else request.replica_state.replica_id
         if replica_id >= 0:
-            self._followers.note(ns)
+            self._followers.record(ns)
             for topic in response.responses:
                 traffic.replicated_out += sum(len(row.records or b"") for row in topic.partitions)
             return
-        self._consumers.note(ns)
+        self._consumers.record(ns)
         for topic in response.responses:
-            known = (
+            counts = (
                 traffic._by_name.get(topic.topic)
                 if self._version < 13
                 else traffic.topics.get(topic.topic_id)
             )
-            if known is not None:
+            if counts is not None:
                 for row in topic.partitions:
                     if row.records:
-                        known.bytes_out += len(row.records)
+                        counts.bytes_out += len(row.records)
 
 
 class CountedPartition(Partition):
-    """Counts what clients write to it, and how often it is read."""
+    """A partition that counts client appends, replicated bytes and reads."""
 
     __slots__ = ("counts", "traffic")
 
@@ -196,14 +202,14 @@ class CountedPartition(Partition):
     traffic: Traffic
 
     def append_as_leader(
-        self, records: bytes | memoryview, origin: AppendOrigin, *rest: Any, **named: Any
+        self, records: bytes | memoryview, origin: AppendOrigin, *rest: Any, **kwargs: Any
     ) -> Appended:
         if origin is not AppendOrigin.CLIENT:
-            return super().append_as_leader(records, origin, *rest, **named)
+            return super().append_as_leader(records, origin, *rest, **kwargs)
         counts = self.counts
         counts.produces += 1
         try:
-            appended = super().append_as_leader(records, origin, *rest, **named)
+            appended = super().append_as_leader(records, origin, *rest, **kwargs)
         except (ApiError, OSError):
             counts.failed_produces += 1
             raise
@@ -211,14 +217,14 @@ class CountedPartition(Partition):
         counts.bytes_in += len(records)
         return appended
 
-    def append_as_follower(self, records: bytes | memoryview, *rest: Any, **named: Any) -> None:
-        super().append_as_follower(records, *rest, **named)
+    def append_as_follower(self, records: bytes | memoryview, *rest: Any, **kwargs: Any) -> None:
+        super().append_as_follower(records, *rest, **kwargs)
         self.traffic.replicated_in += len(records)
 
-    def read(self, *arguments: Any, **named: Any) -> PartitionRead:
+    def read(self, *arguments: Any, **kwargs: Any) -> PartitionRead:
         self.counts.fetches += 1
         try:
-            return super().read(*arguments, **named)
+            return super().read(*arguments, **kwargs)
         except (ApiError, OSError):
             self.counts.failed_fetches += 1
             raise

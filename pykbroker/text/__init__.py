@@ -1,15 +1,15 @@
-"""What people save and type, read in one way everywhere.
+"""Parsers for the text that users type or save, shared by all commands and settings.
 
-| what is given | who reads it |
+| input | parser |
 |---|---|
-| a file or pipe, as a whole | `files.read_text`, `files.first_line`, `files.read_json` |
-| lines that come one after the other, without an end | `lines.InputLines` |
-| JSON | `json_text.json_of` |
-| a list, a yes or no, the name of a setting | `words.list_of`, `words.yes_or_no`, `words.same_name` |
-| a time | `times.time_of`, `times.ms_of` |
-| HOST:PORT, and lists of them | `addresses.address_of`, `addresses.addresses_of` |
-| a path | `paths.path_of` |
+| a whole file or pipe | `files.read_text`, `files.read_first_line`, `files.read_json` |
+| a stream of lines | `lines.InputLines` |
+| JSON | `json_text.parse_json` |
+| a list, a boolean, the name of a setting | `words.parse_list`, `words.parse_bool`, `words.match_name` |
+| a time | `times.parse_time`, `times.epoch_to_ms` |
+| HOST:PORT, or a list of addresses | `addresses.parse_address`, `addresses.parse_addresses` |
+| a path | `paths.parse_path` |
 
-What can only mean one thing is taken. Anything else is refused with what it may mean, or what to give instead: by a
-`ValueError`, whose words can follow the name of the option or setting.
+Input that has only one possible meaning is accepted. Anything else raises a `ValueError` that lists the possible
+meanings or says what to write instead. Its message is phrased to follow the name of the option or setting.
 """

@@ -1,4 +1,4 @@
-"""HOST:PORT, and lists of them."""
+"""Parsing and formatting of HOST:PORT addresses."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from pykbroker.text.words import list_of, unquoted
 
 HIGHEST_PORT = 65535
 SCHEMES = ("plaintext", "kafka", "tcp", "http")
-"""What people paste before an address, and what says no more than that a broker is there."""
+"""URL schemes that users paste before a broker's address and that can safely be ignored."""
 
 
 def split_address(address: str) -> tuple[str, int] | None:
-    """Host and port of HOST:PORT, with an IPv6 host in brackets; None for anything else."""
+    """Split HOST:PORT, where an IPv6 host is in brackets. Return None if the text has another form."""
     host, colon, port = address.rpartition(":")
     if not colon or not (port.isascii() and port.isdigit()) or int(port[:6]) > HIGHEST_PORT:
         return None
@@ -22,7 +22,7 @@ def split_address(address: str) -> tuple[str, int] | None:
 
 
 def bracketed(host: str) -> str:
-    """An IPv6 address in brackets, any other host as it is."""
+    """Put an IPv6 address in brackets, and return any other host unchanged."""
     return f"[{host}]" if ":" in host else host
 
 
@@ -34,16 +34,19 @@ def is_loopback(host: str) -> bool:
 
 
 def host_and_port(address: tuple[str, int]) -> str:
-    """The text of an address, which sockets of IPv6 tell with more parts."""
+    """Format a socket address as HOST:PORT, ignoring the extra fields of an IPv6 address."""
     return f"{bracketed(address[0])}:{address[1]}"
 
 
 def address_of(
     text: str, protocol: str = "PLAINTEXT", port: int | None = None, host: str | None = None
 ) -> tuple[str, int]:
-    """protocol: the security protocol that is in force: SSL://HOST:PORT is refused unless it is SSL.
+    """Parse an address, or raise a ValueError that says what to write instead.
 
-    port: if the text has none. host: if it is a port alone. Raises: ValueError, which says what to give instead.
+    Args:
+        protocol: The security protocol in use. For example, SSL://HOST:PORT is accepted only if this is SSL.
+        port: The default for an address without a port.
+        host: The default for a bare port.
     """
     address = unquoted(text).removesuffix("/")
     scheme, found, rest = address.partition("://")
@@ -51,16 +54,16 @@ def address_of(
         address = rest
     if host is not None and address.isdecimal():
         address = f"{bracketed(host)}:{address}"
-    if port is not None and address and not any(sign in address for sign in ":/@ "):
+    if port is not None and address and not any(char in address for char in ":/@ "):
         return address, port
     parts = split_address(address)
     if parts is None:
-        raise ValueError(f"not HOST:PORT; {fix_of(address)}")
+        raise ValueError(f"not HOST:PORT; {suggest_fix(address)}")
     return parts
 
 
 def addresses_of(text: str, protocol: str = "PLAINTEXT", port: int | None = None) -> list[tuple[str, int]]:
-    """Of a list with commas, semicolons or blanks; at least one. Raises: ValueError, as `address_of`."""
+    """Parse one or more addresses separated by commas, semicolons or spaces."""
     parts = list_of(text, ",; \t")
     if not parts:
         raise ValueError("no address; give for example 127.0.0.1:9092")
@@ -73,8 +76,8 @@ def addresses_of(text: str, protocol: str = "PLAINTEXT", port: int | None = None
     return found
 
 
-def fix_of(address: str) -> str:
-    """What helps whoever has given this as HOST:PORT."""
+def suggest_fix(address: str) -> str:
+    """Suggest how to correct an invalid address."""
     scheme, found, _ = address.partition("://")
     if found:
         is_tls = "SSL" in scheme.upper()
@@ -83,7 +86,7 @@ def fix_of(address: str) -> str:
         )
     port = address.rpartition(":")[2]
     if address.count(":") > 1 and "[" not in address:
-        return "an IPv6 address stands in brackets, as in [::1]:9092"
+        return "put an IPv6 address in brackets, as in [::1]:9092"
     if port.isdigit() and ":" in address:
         return f"the highest port is {HIGHEST_PORT}"
     return "give for example 127.0.0.1:9092"

@@ -1,11 +1,11 @@
-"""Replaces in texts of strangers what an expression fits, in a time that is bounded whatever they have written.
+"""Regular expression replacement in bounded time, for untrusted input.
 
-`re` goes back and tries again, for which (a+)+b needs years on forty letters, and nothing else runs meanwhile. Here each
-step of an expression is tried once at each place of a text (as RE2 does it in its BitState): where it comes again, it has
-failed before. So the first way that leads to the end is the same as Java's. Only where an expression refers to what a group
-has found does it matter how a step was reached; for these, and for endless names, there is MOST_TRIES.
+`re` backtracks: `(a+)+b` takes years on forty letters, and blocks every other thread. This matcher tries each
+instruction at most once per position, like RE2's BitState, because a state that is reached again has already failed. So
+the first path that succeeds is the one that Java finds. Only with backreferences does it matter how a state was
+reached. MAX_STEPS bounds the work for those and for very long input.
 
-One thing is otherwise: of a group that repeats and may be empty, as (a*)*, the last find with something in it counts.
+One difference from Java: a repeated group that can be empty, such as `(a*)*`, captures its last non-empty match.
 """
 
 from __future__ import annotations
@@ -28,23 +28,28 @@ from pykbroker.text.java_patterns import (
     Series,
 )
 
-MOST_STEPS = 5000
-MOST_TRIES = 100_000  # less than a tenth of a second
+MAX_INSTRUCTIONS = 5000
+MAX_STEPS = 100_000  # Less than 0.1 s.
 
 Found = tuple[int, ...]
-"""Where each group begins and ends, the whole first; -1: it has found nothing."""
+"""The start and end of each group, beginning with the whole match. -1 means that the group did not match."""
 
 
 class TooLong(ValueError):
-    """It has taken MOST_TRIES."""
+    """Matching took more than MAX_STEPS steps."""
 
     def __init__(self) -> None:
-        super().__init__("looking for it takes too long")
+        super().__init__("matching takes too long")
 
 
-class MatchStep(NamedTuple):
-    """what: a node without others in it, or one whose own steps begin at `inner`; None: a fork. after: which can follow, the
-    first that leads on is right. mark: place in `Found` where this one is noted."""
+class Instruction(NamedTuple):
+    """One instruction of a compiled pattern.
+
+    Attributes:
+        node: A leaf, or a lookaround or atomic group whose instructions start at `inner`. None for a branch.
+        after: The instructions that can follow, in order of preference.
+        mark: The index in `Captures` at which to record the current position, or -1.
+    """
 
     what: Node | None
     after: tuple[int, ...]
@@ -52,158 +57,164 @@ class MatchStep(NamedTuple):
     mark: int = -1
 
 
-class Steps(list[MatchStep]):
-    """Those of an expression. The first one is the end. remembers: some refer to what a group has found."""
+class Steps(list[Instruction]):
+    """The instructions of a pattern. Instruction 0 accepts the match."""
 
     def __init__(self) -> None:
-        super().__init__([MatchStep(None, ())])
-        self.remembers = False
+        super().__init__([Instruction(None, ())])
+        self.has_backreferences = False
 
-    def _add(self, step: MatchStep) -> int:
-        """Raises: ValueError for an expression that repeats too much."""
-        if len(self) >= MOST_STEPS:
-            raise ValueError("it is too long, or repeats too often")
+    def _add(self, step: Instruction) -> int:
+        if len(self) >= MAX_INSTRUCTIONS:
+            raise ValueError("the pattern is too long or has too many repetitions")
         self.append(step)
         return len(self) - 1
 
     def begin_of(self, node: Node, then: int) -> int:
-        """Where the steps of this node begin, which lead to `then`."""
+        """Add the instructions of a node, continuing at `then`, and return the index of the first."""
         match node:
             case Series():
                 for each in reversed(node.nodes):
                     then = self.begin_of(each, then)
                 return then
             case Choice():
-                return self._add(MatchStep(None, tuple(self.begin_of(each, then) for each in node.nodes)))
+                return self._add(Instruction(None, tuple(self.begin_of(each, then) for each in node.nodes)))
             case CapturingGroup():
-                end = self._add(MatchStep(None, (then,), mark=2 * node.number + 1))
-                return self._add(MatchStep(None, (self.begin_of(node.node, end),), mark=2 * node.number))
+                end = self._add(Instruction(None, (then,), mark=2 * node.number + 1))
+                return self._add(Instruction(None, (self.begin_of(node.node, end),), mark=2 * node.number))
             case Repeat(how="+"):
                 return self.begin_of(Atomic(node._replace(how="")), then)
             case Repeat():
                 return self._add_repeat(node, then)
             case Look() | Atomic():
-                return self._add(MatchStep(node, (then,), self.begin_of(node.node, 0)))
-        self.remembers |= isinstance(node, Again)
-        return self._add(MatchStep(node, (then,)))
+                return self._add(Instruction(node, (then,), self.begin_of(node.node, 0)))
+        self.has_backreferences |= isinstance(node, Again)
+        return self._add(Instruction(node, (then,)))
 
     def _add_repeat(self, node: Repeat, then: int) -> int:
-        def fork(on: int) -> MatchStep:
-            return MatchStep(None, (then, on) if node.how == "?" else (on, then))
+        def fork(on: int) -> Instruction:
+            return Instruction(None, (then, on) if node.how == "?" else (on, then))
 
         if node.most is None:
-            again = self._add(MatchStep(None, ()))
-            self[again] = fork(self.begin_of(node.node, again))
-            begin = again
+            loop = self._add(Instruction(None, ()))
+            self[loop] = fork(self.begin_of(node.node, loop))
+            begin = loop
         else:
             begin = then
             for _ in range(node.most - node.least):
                 begin = self._add(fork(self.begin_of(node.node, begin)))
         for _ in range(node.least):
             then, begin = begin, self.begin_of(node.node, begin)
-            if begin == then:  # it is empty, and would be so a thousand million times
+            if begin == then:  # The node is empty, so a billion repetitions would add nothing.
                 break
         return begin
 
 
 class BoundedPattern:
+    """A compiled pattern. The constructor raises ValueError if it needs more than MAX_INSTRUCTIONS."""
+
     def __init__(self, pattern: JavaPattern) -> None:
-        """Raises: ValueError for an expression that repeats too much."""
-        self._steps = Steps()
+        self._program = Steps()
         self._groups = pattern.groups
-        self._begin = self._steps.begin_of(pattern.node, 0)
+        self._begin = self._program.begin_of(pattern.node, 0)
 
     def replaced(self, text: str, replacement: Callable[[str, Found], str]) -> str | None:
-        """The text with each place replaced that fits, as Java's `replaceAll`; None if not all of the text fits.
+        """Replace every match, like Java's `replaceAll`. Return None unless the pattern also matches the whole text.
 
-        Raises: TooLong.
+        Raises:
+            MatchLimitError: Matching took too many steps.
         """
-        search = Search(self._steps, text)
-        nothing = (-1,) * (2 * self._groups + 2)
-        if search.go(self._begin, 0, nothing, len(text)) is None:
+        search = Matcher(self._program, text)
+        no_captures = (-1,) * (2 * self._groups + 2)
+        if search.run(self._begin, 0, no_captures, len(text)) is None:
             return None
-        search.forget()
+        search.reset()
         parts, done, at = [], 0, 0
         while at <= len(text):
-            found = search.go(self._begin, at, nothing)
-            if found is None:  # and what has failed there fails for those behind it, too
+            captures = search.run(self._begin, at, no_captures)
+            if captures is None:  # States that failed here also fail for later start positions.
                 at += 1
                 continue
-            end, groups = found
+            end, groups = captures
             parts += [text[done:at], replacement(text, (at, end, *groups[2:]))]
             done, at = end, max(end, at + 1)
-            search.forget()
+            search.reset()
         return "".join((*parts, text[done:]))
 
 
-class Search:
-    """One text."""
+class Matcher:
+    """The state of matching one text."""
 
-    def __init__(self, steps: Steps, text: str) -> None:
-        self._steps = steps
+    def __init__(self, program: Steps, text: str) -> None:
+        self._program = program
         self._text = text
-        self._tried: set[object] = set()
-        self._left = MOST_TRIES
+        self._visited: set[object] = set()
+        self._steps_left = MAX_STEPS
 
-    def forget(self) -> None:
-        """What was tried has led to an end, or was for another one."""
-        self._tried = set()
+    def reset(self) -> None:
+        """Clear the visited states, which are no longer known to fail after a match or with another required end."""
+        self._visited = set()
 
-    def go(self, begin: int, at: int, found: Found, end: int | None = None) -> tuple[int, Found] | None:
-        """From there to an end of the steps. end: where that has to be; None: anywhere. Raises: TooLong."""
-        steps, tried = self._steps, self._tried
-        left = [(begin, at, found)]
-        while left:
-            number, at, found = left.pop()
-            key = (number, at, found) if steps.remembers else (number, at)
-            if key in tried:
+    def run(self, begin: int, at: int, captures: Found, end: int | None = None) -> tuple[int, Found] | None:
+        """Run from instruction `begin` at position `at`, and return the end position and the captures of the match.
+
+        If `end` is given, the match must end there.
+        """
+        program, visited = self._program, self._visited
+        stack = [(begin, at, captures)]
+        while stack:
+            number, at, captures = stack.pop()
+            key = (number, at, captures) if program.has_backreferences else (number, at)
+            if key in visited:
                 continue
-            tried.add(key)
-            self._left -= 1
-            if not self._left:
+            visited.add(key)
+            self._steps_left -= 1
+            if not self._steps_left:
                 raise TooLong
             if not number:
                 if end is None or at == end:
-                    return at, found
+                    return at, captures
                 continue
-            step = steps[number]
+            step = program[number]
             if step.mark >= 0:
-                found = (*found[: step.mark], at, *found[step.mark + 1 :])
+                captures = (*captures[: step.mark], at, *captures[step.mark + 1 :])
             if step.what is None:
-                left.extend((after, at, found) for after in reversed(step.after))
-            elif (passed := self._passed(step, at, found)) is not None:
-                left.append((step.after[0], *passed))
+                stack.extend((after, at, captures) for after in reversed(step.after))
+            elif (result := self._execute(step, at, captures)) is not None:
+                stack.append((step.after[0], *result))
         return None
 
-    def _passed(self, step: MatchStep, at: int, found: Found) -> tuple[int, Found] | None:
-        """Where one goes on behind this step; None: it does not fit there."""
+    def _execute(self, step: Instruction, at: int, captures: Found) -> tuple[int, Found] | None:
+        """Execute one instruction, and return the next position and captures, or None if it does not match."""
         node = step.what
         if isinstance(node, Chars):
-            is_one = at < len(self._text) and has(node.ranges, ord(self._text[at]))
-            return (at + 1, found) if is_one else None
+            matches = at < len(self._text) and has(node.ranges, ord(self._text[at]))
+            return (at + 1, captures) if matches else None
         if isinstance(node, End):
-            return (at, found) if at == (0 if node.is_begin else len(self._text)) else None
+            return (at, captures) if at == (0 if node.is_begin else len(self._text)) else None
         if isinstance(node, Again):
-            begin, end = found[2 * node.number : 2 * node.number + 2]
-            is_same = is_alike(self._text[begin:end], self._text[at : at + end - begin], node.case)
-            return (at + end - begin, found) if min(begin, end) >= 0 and is_same else None
-        outer, self._tried = self._tried, set()
+            begin, end = captures[2 * node.number : 2 * node.number + 2]
+            is_same = equals_with_case(self._text[begin:end], self._text[at : at + end - begin], node.case)
+            return (at + end - begin, captures) if min(begin, end) >= 0 and is_same else None
+        outer, self._visited = self._visited, set()
         try:
             if isinstance(node, Atomic):
-                return self.go(step.inner, at, found)
+                return self.run(step.inner, at, captures)
             assert isinstance(node, Look)
             begins = range(at, -1, -1) if node.is_behind else (at,)
             ends = at if node.is_behind else None
-            seen = next((seen for begin in begins if (seen := self.go(step.inner, begin, found, ends))), None)
+            seen = next(
+                (seen for begin in begins if (seen := self.run(step.inner, begin, captures, ends))), None
+            )
         finally:
-            self._tried = outer
+            self._visited = outer
         if node.is_wanted:
             return None if seen is None else (at, seen[1])
-        return (at, found) if seen is None else None
+        return (at, captures) if seen is None else None
 
 
-def is_alike(one: str, other: str, case: str) -> bool:
-    """case: as in `Again`."""
-    if case == "ai":  # bytes have only the letters from A to Z
+def equals_with_case(one: str, other: str, case: str) -> bool:
+    """Compare two strings under the case flags of a `Backreference`."""
+    if case == "ai":  # bytes.lower() changes only A to Z.
         return one.encode().lower() == other.encode().lower()
     return one == other or (case == "i" and one.lower() == other.lower())

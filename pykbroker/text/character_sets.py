@@ -1,4 +1,4 @@
-"""Sets of characters as Java's regular expressions name and combine them, each a list of ranges that do not touch."""
+"""The character classes of Java's regular expressions, as sorted tuples of disjoint code point ranges."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from functools import lru_cache
 from string import ascii_letters
 
 Ranges = tuple[tuple[int, int], ...]
-"""Code points, the first and the last of each range."""
+"""The first and last code point of each range."""
 
 LAST = 0x10FFFF
-LAST_OF_SCRIPTS = 0x323AF
-BEYOND = (
+LAST_SCRIPT_CODE_POINT = 0x323AF
+HIGH_CATEGORIES = (
     ((0x323B0, 0xE0000), "Cn"),
     ((0xE0001, 0xE0001), "Cf"),
     ((0xE0002, 0xE001F), "Cn"),
@@ -27,7 +27,7 @@ BEYOND = (
     ((0x100000, 0x10FFFD), "Co"),
     ((0x10FFFE, 0x10FFFF), "Cn"),
 )
-"""What comes behind them: looking at a million characters would take a second."""
+"""The categories after LAST_SCRIPT_CODE_POINT. Looking up a million code points would take a second."""
 
 
 def union(*sets: Iterable[tuple[int, int]]) -> Ranges:
@@ -54,8 +54,8 @@ def both(one: Ranges, other: Ranges) -> Ranges:
 
 
 def has(ranges: Ranges, code: int) -> bool:
-    place = bisect_right(ranges, (code, LAST))
-    return place > 0 and code <= ranges[place - 1][1]
+    index = bisect_right(ranges, (code, LAST))
+    return index > 0 and code <= ranges[index - 1][1]
 
 
 def chars(text: str) -> Ranges:
@@ -92,9 +92,9 @@ POSIX = {
     "Space": SPACE,
     "L1": ((0, 0xFF),),
 }
-LETTERS = {"C": "cfnos", "L": "lmotu", "M": "cen", "N": "dlo", "P": "cdefios", "S": "ckmo", "Z": "lps"}
-CATEGORIES = tuple(f"{kind}{letter}" for kind, letters in LETTERS.items() for letter in letters)
-MEANT = {"LC": "Lu Ll Lt", "LD": "L Nd"}
+SUBCATEGORIES = {"C": "cfnos", "L": "lmotu", "M": "cen", "N": "dlo", "P": "cdefios", "S": "ckmo", "Z": "lps"}
+CATEGORIES = tuple(f"{kind}{letter}" for kind, letters in SUBCATEGORIES.items() for letter in letters)
+CATEGORY_ALIASES = {"LC": "Lu Ll Lt", "LD": "L Nd"}
 PROPERTIES: dict[str, str | Callable[[str], bool]] = {
     "letter": "L",
     "digit": "Nd",
@@ -104,70 +104,76 @@ PROPERTIES: dict[str, str | Callable[[str], bool]] = {
     "uppercase": str.isupper,
     "lowercase": str.islower,
 }
-"""Behind `Is`, in any case: a kind of Unicode, or what tells it."""
-OF_JAVA = {"javaLowerCase": str.islower, "javaUpperCase": str.isupper, "javaLetterOrDigit": "L Nd"}
+"""The names that can follow `Is`, in any case. Each maps to a general category or a predicate."""
+JAVA_PROPERTIES = {"javaLowerCase": str.islower, "javaUpperCase": str.isupper, "javaLetterOrDigit": "L Nd"}
 
 
 def named(name: str) -> Ranges:
-    """What \\p{name} stands for. Raises: ValueError for what is unknown in Java, or here."""
+    r"""Return the class `\p{name}`, or raise ValueError if it is unknown or unsupported."""
     if name in POSIX:
         return POSIX[name]
     begin, _, value = name.rpartition("=")
     if begin in ("gc", "general_category"):
         name = value
-    kinds = name.removeprefix("Is")
-    if kinds in MEANT or any(each.startswith(kinds) for each in CATEGORIES):
-        return of_kind(MEANT.get(kinds, kinds))
-    meant = OF_JAVA.get(name) or (PROPERTIES.get(kinds.lower()) if name.startswith("Is") else None)
-    if meant is None:
+    categories = name.removeprefix("Is")
+    if categories in CATEGORY_ALIASES or any(each.startswith(categories) for each in CATEGORIES):
+        return of_kind(CATEGORY_ALIASES.get(categories, categories))
+    definition = JAVA_PROPERTIES.get(name) or (
+        PROPERTIES.get(categories.lower()) if name.startswith("Is") else None
+    )
+    if definition is None:
         raise ValueError(
-            f"\\p{{{name}}} is not served; give a kind of Unicode such as \\p{{L}}, or \\p{{Alnum}}"
+            f"\\p{{{name}}} is not supported; use a Unicode category such as \\p{{L}}, or \\p{{Alnum}}"
         )
-    return of_kind(meant) if isinstance(meant, str) else where(meant)
+    return of_kind(definition) if isinstance(definition, str) else where(definition)
 
 
 @lru_cache(maxsize=1)
-def kinds_of_all() -> tuple[str, dict[str, str]]:
-    """The general category of each character, as a sign; and the sign of each category."""
-    signs = dict(zip(CATEGORIES, ascii_letters, strict=False))
-    codes = map(unicodedata.category, map(chr, range(LAST_OF_SCRIPTS + 1)))
-    return "".join(map(signs.__getitem__, codes)), signs
+def category_table() -> tuple[str, dict[str, str]]:
+    """Return a string with one letter per code point for its general category, and the letter of each category."""
+    symbols = dict(zip(CATEGORIES, ascii_letters, strict=False))
+    codes = map(unicodedata.category, map(chr, range(LAST_SCRIPT_CODE_POINT + 1)))
+    return "".join(map(symbols.__getitem__, codes)), symbols
 
 
 @lru_cache(maxsize=100)
-def of_kind(kinds: str) -> Ranges:
-    """Those of Unicode's general categories, or of what begins so: `Lu Ll`, `L`."""
-    all_kinds, signs = kinds_of_all()
-    wanted = "".join(sign for category, sign in signs.items() if category.startswith(tuple(kinds.split())))
-    found = [(each.start(), each.end() - 1) for each in re.finditer(f"[{wanted}]+", all_kinds)]
-    beyond = (low_high for low_high, category in BEYOND if category.startswith(tuple(kinds.split())))
+def of_kind(categories: str) -> Ranges:
+    """Return the characters in some general categories, given by name or prefix, such as `Lu Ll` or `L`."""
+    table, symbols = category_table()
+    selected = "".join(
+        symbol for category, symbol in symbols.items() if category.startswith(tuple(categories.split()))
+    )
+    found = [(each.start(), each.end() - 1) for each in re.finditer(f"[{selected}]+", table)]
+    beyond = (
+        low_high for low_high, category in HIGH_CATEGORIES if category.startswith(tuple(categories.split()))
+    )
     return union(found, beyond)
 
 
 @lru_cache(maxsize=4)
 def where(is_in: Callable[[str], bool]) -> Ranges:
-    return union((code, code) for code in range(LAST_OF_SCRIPTS + 1) if is_in(chr(code)))
+    return union((code, code) for code in range(LAST_SCRIPT_CODE_POINT + 1) if is_in(chr(code)))
 
 
 @lru_cache(maxsize=100)
 def in_any_case(ranges: Ranges, is_unicode: bool) -> Ranges:
-    """With the capitals of small letters and the reverse; is_unicode: not only those from A to Z."""
+    """Add the other case of each letter: of all letters if `is_unicode`, and otherwise of A to Z."""
     if is_unicode:
-        letters, alike = letters_with_case()
+        letters, variants = case_variants()
         found = (letters[bisect_left(letters, low) : bisect_right(letters, high)] for low, high in ranges)
-        return union(ranges, ((each, each) for codes in found for code in codes for each in alike[code]))
-    capitals = ((low - 32, high - 32) for low, high in both(ranges, LOWER))
-    return union(ranges, capitals, ((low + 32, high + 32) for low, high in both(ranges, UPPER)))
+        return union(ranges, ((each, each) for codes in found for code in codes for each in variants[code]))
+    upper_ranges = ((low - 32, high - 32) for low, high in both(ranges, LOWER))
+    return union(ranges, upper_ranges, ((low + 32, high + 32) for low, high in both(ranges, UPPER)))
 
 
 @lru_cache(maxsize=1)
-def letters_with_case() -> tuple[list[int], dict[int, list[int]]]:
-    """In their order; and for each those that differ from it by their case alone, and itself."""
-    alike: dict[int, list[int]] = {}
-    for code in range(LAST_OF_SCRIPTS + 1):
-        capital = chr(code).upper()
-        small = capital.lower() if len(capital) == 1 else chr(code)
-        if len(small) == 1 and small != chr(code):
-            alike.setdefault(ord(small), [ord(small)]).append(code)
-            alike[code] = alike[ord(small)]
-    return sorted(alike), alike
+def case_variants() -> tuple[list[int], dict[int, list[int]]]:
+    """Return the cased letters in order, and a map from each to all of its case variants, including itself."""
+    variants: dict[int, list[int]] = {}
+    for code in range(LAST_SCRIPT_CODE_POINT + 1):
+        upper = chr(code).upper()
+        lower = upper.lower() if len(upper) == 1 else chr(code)
+        if len(lower) == 1 and lower != chr(code):
+            variants.setdefault(ord(lower), [ord(lower)]).append(code)
+            variants[code] = variants[ord(lower)]
+    return sorted(variants), variants

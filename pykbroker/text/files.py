@@ -1,4 +1,4 @@
-"""Text in files and pipes that people name, in whichever encoding it was saved (wire/saved_text.py)."""
+"""Reading of text files and pipes that users name, in any encoding that wire/saved_text.py detects."""
 
 from __future__ import annotations
 
@@ -11,52 +11,56 @@ from typing import Any
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.text.paths import path_of
 
-MOST_BYTES = 64 << 20
-"""No settings, passwords or plans are larger; whoever names a disk or an endless pipe is to be told so."""
+MAX_FILE_BYTES = 64 << 20
+"""Larger than any settings, password or plan file. A disk device or an endless pipe gets an error."""
 
 
 def read_text(path: str, named_by: str, code_page: str | None = None) -> str:
-    """All that a file says, with \\n behind each line. path: `-` is standard input. named_by: the option or setting.
+    """Read a whole file and normalize its line endings, or raise StartError.
 
-    code_page: what it is in if it is not in Unicode, where that is certain. Raises: StartError.
+    Args:
+        path: The file, or `-` for standard input.
+        named_by: The option or setting to name in errors.
+        code_page: The encoding to assume if the file is not in a Unicode encoding.
     """
     from wire.saved_text import text_of
 
-    with opened(path, named_by) as file:
-        data = file.read(MOST_BYTES + 1)
-        if len(data) > MOST_BYTES:
-            raise ValueError(f"it has more than {MOST_BYTES >> 20} MiB")
-        text = text_of(data, code_page or code_page_of(path)).removesuffix("\x1a")  # so DOS ends a file
+    with open_input(path, named_by) as file:
+        data = file.read(MAX_FILE_BYTES + 1)
+        if len(data) > MAX_FILE_BYTES:
+            raise ValueError(f"it is larger than {MAX_FILE_BYTES >> 20} MiB")
+        # The DOS end-of-file marker.
+        text = text_of(data, code_page or stdin_code_page(path)).removesuffix("\x1a")
         return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def code_page_of(path: str) -> str | None:
-    """In which other programs write to standard input, where that is not UTF-8, as on Windows."""
+def stdin_code_page(path: str) -> str | None:
+    """Return the encoding of standard input if `path` is `-` and that encoding is not UTF-8, as on Windows."""
     encoding = sys.stdin.encoding if path == "-" and isinstance(sys.stdin, TextIOWrapper) else "utf-8"
     return None if encoding.lower() in ("utf-8", "utf8") else encoding
 
 
 def first_line(path: str, named_by: str) -> str:
-    """A password or token, from a pipe also before that ends. Raises: StartError."""
+    """Read a password or token from the first line, without waiting for a pipe to close. Raises StartError."""
     from pykbroker.text.lines import InputLines
     from wire.saved_text import text_of
 
-    with opened(path, named_by) as file:
-        lines = InputLines(file.read1, MOST_BYTES)
+    with open_input(path, named_by) as file:
+        lines = InputLines(file.read1, MAX_FILE_BYTES)
         found: list[bytes] = []
         while not found and not lines.is_at_end:
             found = lines.more()
         if not found or not found[0]:
             raise ValueError("its first line is empty")
-        line = text_of(found[0], code_page_of(path))
-        if line != line.strip():  # `echo secret > FILE` writes one on Windows
-            helps = "remove it; a password that has one can only be typed where somebody is asked for it"
-            raise ValueError(f"its first line begins or ends with a blank; {helps}")
+        line = text_of(found[0], stdin_code_page(path))
+        if line != line.strip():  # On Windows, `echo secret > FILE` writes a trailing space.
+            hint = "remove it, or type such a password at the prompt"
+            raise ValueError(f"its first line begins or ends with a space; {hint}")
         return line
 
 
 def read_json(path: str, named_by: str) -> Any:
-    """Raises: StartError, which names the file, the line and the cause."""
+    """Read a JSON file, or raise a StartError that names the file, the line and the cause."""
     from pykbroker.text.json_text import json_of
 
     text = read_text(path, named_by)
@@ -67,11 +71,11 @@ def read_json(path: str, named_by: str) -> Any:
 
 
 @contextmanager
-def opened(path: str, named_by: str) -> Iterator[BufferedReader]:
-    """Raises: StartError, also in place of an OSError or ValueError inside."""
+def open_input(path: str, named_by: str) -> Iterator[BufferedReader]:
+    """Open a file or standard input. An OSError or ValueError, including one from the block, becomes a StartError."""
     try:
         if path == "-":
-            yield sys.stdin.buffer  # type: ignore[misc]  # it is one
+            yield sys.stdin.buffer  # type: ignore[misc]  # It is a BufferedReader.
             return
         with open(path_of(path), "rb") as file:
             yield file

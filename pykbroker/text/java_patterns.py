@@ -1,11 +1,11 @@
-"""Regular expressions as Java reads them, since people write them for Kafka: mapping rules, lists of topics to include.
+r"""A parser for Java's regular expressions, which users write for Kafka in principal mapping rules and topic filters.
 
-`re` refuses many of them, and reads others otherwise without a word: (?i) in the middle, \\w for letters of all the world,
-[a-z&&[^b]], \\p{Alnum}, (?<name>...), \\Q...\\E, `$`. So an expression is parsed here by Java's grammar into the few things
-below, which have one meaning each. `compiled` makes a pattern of `re` of them; where an expression meets texts of strangers,
-text/bounded_match.py looks for it instead.
+`re` rejects many Java patterns and silently interprets others differently: `(?i)` in the middle, `\w` (ASCII only in
+Java), `[a-z&&[^b]]`, `\p{Alnum}`, `(?<name>...)`, `\Q...\E` and `$`. So this module parses Java's grammar into a few
+node types with one meaning each. `compile_pattern` translates them to an `re` pattern. For untrusted input, use
+text/bounded_match.py instead.
 
-What cannot be done raises ValueError that names it. Java's own answers are in tests/text/java_patterns.tsv.
+An unsupported construct raises a ValueError that names it. tests/text/java_patterns.tsv holds Java's own results.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from pykbroker.text.character_sets import Ranges
 
 
 class Chars(NamedTuple):
-    """One of these."""
+    """One character from a class."""
 
     ranges: Ranges
 
 
 class End(NamedTuple):
-    """Of the text: its beginning if `is_begin`."""
+    """The start or the end of the text."""
 
     is_begin: bool
 
@@ -37,13 +37,18 @@ class Series(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """The first that leads on."""
+    """Alternatives, tried in order."""
 
     nodes: tuple[Node, ...]
 
 
 class Repeat(NamedTuple):
-    """most: None: as often as it can. how: "" takes much, "?" little, "+" much and never gives any of it back."""
+    """A quantifier.
+
+    Attributes:
+        max_count: None if there is no upper limit.
+        mode: "" is greedy, "?" is reluctant, and "+" is possessive.
+    """
 
     node: Node
     least: int
@@ -57,7 +62,7 @@ class CapturingGroup(NamedTuple):
 
 
 class Look(NamedTuple):
-    """Whether it stands there, ahead or before."""
+    """A lookahead or lookbehind assertion."""
 
     node: Node
     is_behind: bool
@@ -65,13 +70,13 @@ class Look(NamedTuple):
 
 
 class Atomic(NamedTuple):
-    """What was once found is not looked for in another way."""
+    """A group that the matcher never backtracks into."""
 
     node: Node
 
 
 class Again(NamedTuple):
-    """What a group has found. case: flags of `re` for capitals that are as good as small letters."""
+    """A reference to the text that a group captured. `case` holds the `re` flags for ignoring case."""
 
     number: int
     case: str
@@ -81,7 +86,7 @@ Node = Chars | End | Series | Choice | Repeat | CapturingGroup | Look | Atomic |
 
 
 class JavaPattern(NamedTuple):
-    """names: of groups, with their numbers."""
+    """A parsed pattern. `groups` counts the capturing groups, and `names` maps group names to their numbers."""
 
     node: Node
     groups: int
@@ -113,16 +118,16 @@ EACH_LINE = Series(
 )
 EACH_LINE_BY_NEWLINE = Series((Look(END, False, False), Choice((BEGIN, Look(LF, True, True)))))
 
-SIGNS = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
+CONTROL_ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
 FLAGS = "idmsux"
 QUOTED = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 COMMENTS = re.compile(r"(?:[ \t\n\x0b\f\r]|#[^\n\r\x85\u2028\u2029]*)*")
 FLAG_GROUP = re.compile(r"([a-zA-Z]*)(?:-([a-zA-Z]*))?([:)])")
 NAME = re.compile(r"([a-zA-Z][a-zA-Z0-9]*)>")
-SAME_NAME = re.compile(r"k<([a-zA-Z][a-zA-Z0-9]*)>")
+NAMED_BACKREFERENCE = re.compile(r"k<([a-zA-Z][a-zA-Z0-9]*)>")
 COUNT = re.compile(r"\{([0-9]+)(?:(,)([0-9]*))?\}")
 HEX = re.compile(r"x([0-9a-fA-F]{2})|x\{([0-9a-fA-F]+)\}|u([0-9a-fA-F]{4})")
-LOW_HALF = re.compile(r"\\u([dD][c-fC-F][0-9a-fA-F]{2})")
+LOW_SURROGATE = re.compile(r"\\u([dD][c-fC-F][0-9a-fA-F]{2})")
 OCTAL = re.compile(r"0([0-3][0-7]{2}|[0-7]{1,2})")
 UNICODE_NAME = re.compile(r"N\{([^}]*)\}")
 PROPERTY = re.compile(r"(?:\{([^}]+)\}|([A-Z]))")
@@ -130,34 +135,34 @@ MOST_REPETITIONS = 1 << 31
 
 
 def parse(expression: str) -> JavaPattern:
-    """Raises: ValueError."""
-    parser = Parser(QUOTED.sub(_quoted, expression))
+    """Parse a Java regular expression, or raise ValueError."""
+    parser = Parser(QUOTED.sub(_escape_quoted, expression))
     try:
         node = parser.choice()
     except RecursionError:
         raise ValueError("it is nested too deeply") from None
-    if parser.more():
-        raise ValueError(") stands alone")
+    if parser.peek():
+        raise ValueError("unmatched )")
     return JavaPattern(node, parser.groups, parser.names)
 
 
 def compiled(expression: str) -> re.Pattern[str]:
-    """For `fullmatch`. Raises: ValueError."""
+    """Translate a Java regular expression to an `re` pattern for use with `fullmatch`, or raise ValueError."""
     try:
-        return re.compile(source_of(parse(expression).node))
+        return re.compile(to_re(parse(expression).node))
     except (re.error, OverflowError, RecursionError) as error:
-        raise ValueError(f"it is not served: {error}") from None
+        raise ValueError(f"it is not supported: {error}") from None
 
 
-def _quoted(found: re.Match[str]) -> str:
-    """Each sign between \\Q and \\E for itself."""
-    if found[1] is None:
-        return found[0]
-    return "".join(char if char.isalnum() else f"\\{char}" for char in found[1])
+def _escape_quoted(match: re.Match[str]) -> str:
+    r"""Escape each character between `\Q` and `\E`."""
+    if match[1] is None:
+        return match[0]
+    return "".join(char if char.isalnum() else f"\\{char}" for char in match[1])
 
 
 class Parser:
-    """flags: those that are on at the place where it is."""
+    """A recursive descent parser. `_flags` holds the flags in effect at the current position."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -167,92 +172,92 @@ class Parser:
         self._closed: set[int] = set()
         self.names: dict[str, int] = {}
 
-    # --- the text
+    # --- scanning
 
-    def more(self) -> str:
-        """The next sign, which is not passed; empty at the end."""
+    def peek(self) -> str:
+        """Return the next character without consuming it, or "" at the end."""
         if "x" in self._flags:
             self._match(COMMENTS)
         return self._text[self._at : self._at + 1]
 
-    def _take(self, sign: str) -> bool:
-        self.more()
-        if not self._text.startswith(sign, self._at):
+    def _accept(self, symbol: str) -> bool:
+        self.peek()
+        if not self._text.startswith(symbol, self._at):
             return False
-        self._at += len(sign)
+        self._at += len(symbol)
         return True
 
     def _match(self, pattern: re.Pattern[str]) -> re.Match[str] | None:
-        found = pattern.match(self._text, self._at)
-        if found is not None:
-            self._at = found.end()
-        return found
+        match = pattern.match(self._text, self._at)
+        if match is not None:
+            self._at = match.end()
+        return match
 
-    # --- what it says
+    # --- grammar
 
     def choice(self) -> Node:
-        """Up to the end, or to the bracket that ends it."""
+        """Parse alternatives up to the end of the pattern or of the enclosing group."""
         nodes = [self._series()]
-        while self._take("|"):
+        while self._accept("|"):
             nodes.append(self._series())
         return nodes[0] if len(nodes) == 1 else Choice(tuple(nodes))
 
     def _series(self) -> Node:
         nodes = []
-        while (sign := self.more()) and sign not in "|)":
-            if sign in "*+?{":
-                raise ValueError(f"{sign} repeats nothing")
+        while (symbol := self.peek()) and symbol not in "|)":
+            if symbol in "*+?{":
+                raise ValueError(f"{symbol} has nothing to repeat")
             node = self._node()
             if node is not None:
                 nodes.append(self._repeated(node))
         return nodes[0] if len(nodes) == 1 else Series(tuple(nodes))
 
     def _repeated(self, node: Node) -> Node:
-        sign = self.more()
-        if sign == "{":
+        symbol = self.peek()
+        if symbol == "{":
             count = self._match(COUNT)
             if count is None:
-                raise ValueError("{ begins no number of repetitions; write \\{ for the sign itself")
+                raise ValueError("{ does not start a repetition count; write \\{ for a literal brace")
             least = int(count[1])
             most = least if count[2] is None else int(count[3]) if count[3] else None
             if least >= MOST_REPETITIONS or (most is not None and not least <= most < MOST_REPETITIONS):
-                raise ValueError(f"{count[0]} is no number of repetitions")
-        elif sign and sign in "*+?":
+                raise ValueError(f"{count[0]} is not a valid repetition count")
+        elif symbol and symbol in "*+?":
             self._at += 1
-            least, most = int(sign == "+"), 1 if sign == "?" else None
+            least, most = int(symbol == "+"), 1 if symbol == "?" else None
         else:
             return node
-        how = next((each for each in "?+" if self._take(each)), "")
-        if (again := self.more()) and again in "*+?{":
-            raise ValueError(f"{again} repeats a repetition; put brackets around that")
+        how = next((each for each in "?+" if self._accept(each)), "")
+        if (extra := self.peek()) and extra in "*+?{":
+            raise ValueError(f"{extra} follows another quantifier; put the first repetition in parentheses")
         return Repeat(node, least, most, how)
 
     def _node(self) -> Node | None:
-        """None: it says only how to go on."""
-        sign = self.more()
+        """Parse one atom. Return None for a group that only changes flags."""
+        symbol = self.peek()
         self._at += 1
-        if sign == "(":
+        if symbol == "(":
             return self._group()
-        if sign == "[":
+        if symbol == "[":
             return Chars(self._class())
-        if sign == "\\":
+        if symbol == "\\":
             return self._escape()
         is_by_newline = "d" in self._flags
-        if sign == ".":
+        if symbol == ".":
             if "s" in self._flags:
                 return Chars(((0, sets.LAST),))
             return Chars(sets.all_but(sets.chars("\n") if is_by_newline else sets.LINE_ENDS))
-        if sign == "^":
+        if symbol == "^":
             if "m" not in self._flags:
                 return BEGIN
             return EACH_LINE_BY_NEWLINE if is_by_newline else EACH_LINE
-        if sign == "$":
+        if symbol == "$":
             if "m" in self._flags:
                 return EACH_NEWLINE if is_by_newline else EACH_LINE_END
             if self._at == len(self._text):
-                return END  # all of a text has to fit
+                return END  # The whole text must match anyway.
             return LAST_NEWLINE if is_by_newline else LAST_LINE_END
-        return self._char(ord(sign))
+        return self._char(ord(symbol))
 
     def _char(self, code: int) -> Chars:
         return Chars(self._cased(((code, code),)))
@@ -265,28 +270,28 @@ class Parser:
 
     def _group(self) -> Node | None:
         flags = self._flags
-        if not self._take("?"):
+        if not self._accept("?"):
             return self._capturing(None)
-        for sign, make in MARKS.items():
-            if self._take(sign):
-                node = make(self._inside())
+        for symbol, make in GROUP_TYPES.items():
+            if self._accept(symbol):
+                node = make(self._group_body())
                 self._flags = flags
                 return node
-        if self._take("<"):
+        if self._accept("<"):
             name = self._match(NAME)
             if name is None or name[1] in self.names:
                 raise ValueError(
-                    "(?< begins a group with a name of its own, of letters and digits: (?<name>...)"
+                    "(?< must be followed by a unique group name of letters and digits: (?<name>...)"
                 )
             return self._capturing(name[1])
         change = self._match(FLAG_GROUP)
         on, off = (change[1], change[2] or "") if change else ("?", "")
         if change is None or strange(on + off):
-            raise ValueError(f"(?{strange(on + off) or self._text[self._at : self._at + 1]} is not served")
+            raise ValueError(f"(?{strange(on + off) or self._text[self._at : self._at + 1]} is not supported")
         self._flags = flags.union(on) - set(off)
         if change[3] == ")":
             return None
-        node = self._inside()
+        node = self._group_body()
         self._flags = flags
         return node
 
@@ -296,45 +301,45 @@ class Parser:
         number = self.groups
         if name is not None:
             self.names[name] = number
-        node = CapturingGroup(self._inside(), number)
+        node = CapturingGroup(self._group_body(), number)
         self._closed.add(number)
         self._flags = flags
         return node
 
-    def _inside(self) -> Node:
+    def _group_body(self) -> Node:
         node = self.choice()
-        if not self._take(")"):
+        if not self._accept(")"):
             raise ValueError(") is missing")
         return node
 
-    # --- behind a backslash
+    # --- escapes
 
     def _escape(self) -> Node:
-        sign = self._text[self._at : self._at + 1]
-        if sign in "123456789" and sign:
-            return self._again_by_number()
-        if sign and sign in "AzZRbB":
+        symbol = self._text[self._at : self._at + 1]
+        if symbol in "123456789" and symbol:
+            return self._numbered_backreference()
+        if symbol and symbol in "AzZRbB":
             self._at += 1
-            return self._place(sign)
-        if sign == "k":
-            name = self._match(SAME_NAME)
+            return self._boundary(symbol)
+        if symbol == "k":
+            name = self._match(NAMED_BACKREFERENCE)
             if name is None or self.names.get(name[1]) not in self._closed:
-                raise ValueError("\\k<name> needs a group of that name before it")
+                raise ValueError("\\k<name> must follow a group with that name")
             return Again(self.names[name[1]], self._case())
-        found = self._set_or_code()
-        return Chars(found) if isinstance(found, tuple) else self._char(found)
+        match = self._set_or_code()
+        return Chars(match) if isinstance(match, tuple) else self._char(match)
 
-    def _place(self, sign: str) -> Node:
-        if sign == "Z":
+    def _boundary(self, symbol: str) -> Node:
+        if symbol == "Z":
             return LAST_NEWLINE if "d" in self._flags else LAST_LINE_END
-        if sign in "bB":
-            return word_end(sign == "b")
-        if sign == "R":
+        if symbol in "bB":
+            return word_boundary(symbol == "b")
+        if symbol == "R":
             return Atomic(ANY_LINE_END)
-        return BEGIN if sign == "A" else END
+        return BEGIN if symbol == "A" else END
 
-    def _again_by_number(self) -> Node:
-        """\\12 is group 12, or group 1 and a 2 where there are fewer."""
+    def _numbered_backreference(self) -> Node:
+        r"""Parse a numbered backreference. With fewer than 12 groups, `\12` is group 1 followed by "2"."""
         number = int(self._text[self._at])
         self._at += 1
         while (digit := self._text[self._at : self._at + 1]).isdecimal() and number * 10 + int(
@@ -343,103 +348,102 @@ class Parser:
             number = number * 10 + int(digit)
             self._at += 1
         if number not in self._closed:
-            raise ValueError(f"\\{number} has no group before it")
+            raise ValueError(f"\\{number} does not refer to an earlier group")
         return Again(number, self._case())
 
     def _set_or_code(self) -> Ranges | int:
-        """What stands for one character, or for one of several, also between [ and ]. Raises: ValueError."""
+        """Parse an escape that is also valid inside a class, and return its character class or code point."""
         for pattern in (HEX, OCTAL, UNICODE_NAME):
-            if (found := self._match(pattern)) is not None:
-                return self._code(found)
-        sign = self._text[self._at : self._at + 1]
+            if (match := self._match(pattern)) is not None:
+                return self._code(match)
+        symbol = self._text[self._at : self._at + 1]
         self._at += 1
-        if sign.lower() == "p" and sign:
+        if symbol.lower() == "p" and symbol:
             name = self._match(PROPERTY)
             if name is None:
-                raise ValueError(f"\\{sign} is followed by {{name}}")
+                raise ValueError(f"\\{symbol} must be followed by {{name}}")
             ranges = self._cased(sets.named(name[1] or name[2]))
-            return sets.all_but(ranges) if sign == "P" else ranges
-        if sign.lower() in sets.BY_LETTER and sign:
-            ranges = sets.BY_LETTER[sign.lower()]
-            return sets.all_but(ranges) if sign.isupper() else ranges
-        if sign in SIGNS:
-            return ord(SIGNS[sign])
-        if sign == "c" and (controlled := self._text[self._at : self._at + 1]):
+            return sets.all_but(ranges) if symbol == "P" else ranges
+        if symbol.lower() in sets.BY_LETTER and symbol:
+            ranges = sets.BY_LETTER[symbol.lower()]
+            return sets.all_but(ranges) if symbol.isupper() else ranges
+        if symbol in CONTROL_ESCAPES:
+            return ord(CONTROL_ESCAPES[symbol])
+        if symbol == "c" and (controlled := self._text[self._at : self._at + 1]):
             self._at += 1
             return ord(controlled) ^ 64
-        if not sign:
-            raise ValueError("nothing stands behind the last \\")
-        if sign.isascii() and sign.isalnum():
-            raise ValueError(f"\\{sign} is not served")
-        return ord(sign)
+        if not symbol:
+            raise ValueError("the pattern ends with a single \\")
+        if symbol.isascii() and symbol.isalnum():
+            raise ValueError(f"\\{symbol} is not supported")
+        return ord(symbol)
 
-    def _code(self, found: re.Match[str]) -> int:
-        """Raises: ValueError."""
-        if found.re is UNICODE_NAME:
+    def _code(self, match: re.Match[str]) -> int:
+        if match.re is UNICODE_NAME:
             try:
-                return ord(unicodedata.lookup(found[1]))
+                return ord(unicodedata.lookup(match[1]))
             except KeyError:
-                raise ValueError(f"\\{found[0]} is no character") from None
-        code = int(found[found.lastindex or 1], 8 if found.re is OCTAL else 16)
-        if 0xD800 <= code < 0xDC00 and (low := self._match(LOW_HALF)) is not None:
+                raise ValueError(f"\\{match[0]} is not a Unicode character") from None
+        code = int(match[match.lastindex or 1], 8 if match.re is OCTAL else 16)
+        if 0xD800 <= code < 0xDC00 and (low := self._match(LOW_SURROGATE)) is not None:
             code = 0x10000 + ((code - 0xD800) << 10) + int(low[1], 16) - 0xDC00
         if code > sets.LAST:
-            raise ValueError(f"\\{found[0]} is no character")
+            raise ValueError(f"\\{match[0]} is not a Unicode character")
         return code
 
-    # --- between [ and ]
+    # --- character classes
 
     def _class(self) -> Ranges:
-        """[a-z&&[^b]]: what stands between two && is united, and both sides have to have it."""
-        is_negated = self._take("^")
+        """Parse a class such as `[a-z&&[^b]]`: the intersection of the unions on each side of `&&`."""
+        is_negated = self._accept("^")
         sides: list[Ranges] = []
-        # At the beginning ] is a sign like others.
-        united = [self._range(ord("]"))] if self._take("]") else []
-        while not self._take("]"):
-            if not self.more():
+        # A leading ] is a literal.
+        united = [self._range(ord("]"))] if self._accept("]") else []
+        while not self._accept("]"):
+            if not self.peek():
                 raise ValueError("] is missing")
-            if self._take("&&"):
-                if self.more() == "&":
-                    raise ValueError("&&& is not served")
+            if self._accept("&&"):
+                if self.peek() == "&":
+                    raise ValueError("&&& is not supported")
                 sides += [sets.union(*united)] if united else []
                 united = []
             else:
-                united.append(self._class() if self._take("[") else self._member())
+                united.append(self._class() if self._accept("[") else self._member())
         sides += [sets.union(*united)] if united else []
         if not sides:
-            raise ValueError("[&&] names no character")
-        found = reduce(sets.both, sides)
-        return sets.all_but(found) if is_negated else found
+            raise ValueError("[&&] is an empty character class")
+        match = reduce(sets.both, sides)
+        return sets.all_but(match) if is_negated else match
 
     def _member(self) -> Ranges:
-        found = self._one()
-        return found if isinstance(found, tuple) else self._range(found)
+        match = self._class_atom()
+        return match if isinstance(match, tuple) else self._range(match)
 
-    def _one(self) -> Ranges | int:
-        sign = self.more()
+    def _class_atom(self) -> Ranges | int:
+        symbol = self.peek()
         self._at += 1
-        return self._set_or_code() if sign == "\\" else ord(sign)
+        return self._set_or_code() if symbol == "\\" else ord(symbol)
 
     def _range(self, low: int) -> Ranges:
-        """From there to what stands behind a -, if it is no sign itself."""
+        """Parse the rest of a range that starts at `low`. Without a range operator, return that character alone."""
         high = low
-        self.more()
+        self.peek()
         if self._text.startswith("-", self._at) and self._text[self._at + 1 : self._at + 2] not in (
             "]",
             "[",
             "",
         ):
             self._at += 1
-            end = self._one()
+            end = self._class_atom()
             if isinstance(end, tuple) or end < low:
-                raise ValueError(f"{chr(low)}- begins no range")
+                raise ValueError(f"{chr(low)}- does not start a valid range")
             high = end
         return self._cased(((low, high),))
 
 
 @cache
-def word_end(is_wanted: bool) -> Node:
-    """Where a word begins or ends, of letters and digits of all the world; or where none does."""
+def word_boundary(is_wanted: bool) -> Node:
+    r"""Return the node for `\b`, or for `\B` if not `is_positive`. Words consist of Unicode letters, digits and `_`."""
     word = Chars(sets.union(sets.of_kind("L Nd"), sets.chars("_")))
     sides = ((True, False), (False, True)) if is_wanted else ((True, True), (False, False))
     return Choice(
@@ -448,11 +452,10 @@ def word_end(is_wanted: bool) -> Node:
 
 
 def strange(flags: str) -> str:
-    """Those that are not served."""
     return "".join(each for each in flags if each not in FLAGS)
 
 
-MARKS: dict[str, Callable[[Node], Node]] = {
+GROUP_TYPES: dict[str, Callable[[Node], Node]] = {
     ":": lambda node: node,
     ">": Atomic,
     "=": lambda node: Look(node, is_behind=False, is_wanted=True),
@@ -460,36 +463,36 @@ MARKS: dict[str, Callable[[Node], Node]] = {
     "<=": lambda node: Look(node, is_behind=True, is_wanted=True),
     "<!": lambda node: Look(node, is_behind=True, is_wanted=False),
 }
-"""What stands behind (?"""
+"""The non-capturing groups, by the characters that follow `(?`."""
 
 
-# --- as `re` has it
+# --- translation to `re`
 
 
-def source_of(node: Node) -> str:
+def to_re(node: Node) -> str:
     match node:
         case Chars():
-            return of_chars(node.ranges)
+            return class_to_re(node.ranges)
         case End():
             return r"\A" if node.is_begin else r"\Z"
         case Series():
-            return "".join(map(source_of, node.nodes))
+            return "".join(map(to_re, node.nodes))
         case Choice():
-            return f"(?:{'|'.join(map(source_of, node.nodes))})"
+            return f"(?:{'|'.join(map(to_re, node.nodes))})"
         case Repeat():
             most = "" if node.most is None else node.most
-            return f"(?:{source_of(node.node)}){{{node.least},{most}}}{node.how}"
+            return f"(?:{to_re(node.node)}){{{node.least},{most}}}{node.how}"
         case CapturingGroup():
-            return f"({source_of(node.node)})"
+            return f"({to_re(node.node)})"
         case Look():
-            return f"(?{'<' if node.is_behind else ''}{'=' if node.is_wanted else '!'}{source_of(node.node)})"
+            return f"(?{'<' if node.is_behind else ''}{'=' if node.is_wanted else '!'}{to_re(node.node)})"
         case Atomic():
-            return f"(?>{source_of(node.node)})"
+            return f"(?>{to_re(node.node)})"
         case Again():
             return f"(?{node.case}:\\{node.number})"
 
 
-def of_chars(ranges: Ranges) -> str:
+def class_to_re(ranges: Ranges) -> str:
     if not ranges:
         return "(?!)"
     if len(ranges) == 1 and ranges[0][0] == ranges[0][1]:

@@ -1,4 +1,4 @@
-"""JSON that people have written, or have copied from elsewhere."""
+"""Parsing of hand-written or pasted JSON, with errors that explain common mistakes."""
 
 from __future__ import annotations
 
@@ -9,20 +9,22 @@ from typing import Any, NoReturn
 
 from pykbroker.errors import shortened
 
-SHOWN = 40  # characters
-LEAST_READ = 64 * 1024  # characters, of a text that goes on
-NEAR = 16  # characters: an escape or a word may be cut in two
-BLANK, BETWEEN = re.compile(r"\s*"), re.compile(r"[\s,]*")
-NO_VALUES = {"True": "true", "False": "false", "None": "null", "undefined": "null"}
-"""Of Python and JavaScript."""
+SHOWN = 40
+LEAST_READ = 64 * 1024
+INCOMPLETE_TOKEN_CHARS = (
+    16  # An error this close to the end of the buffer may come from an incomplete escape or word.
+)
+WHITESPACE, ARRAY_SEPARATOR = re.compile(r"\s*"), re.compile(r"[\s,]*")
+FOREIGN_LITERALS = {"True": "true", "False": "false", "None": "null", "undefined": "null"}
+"""Literals of Python and JavaScript, with their JSON equivalents."""
 
 QUOTES = "'\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}“”„«"
 
 
 def json_of(text: str, line: int = 1, parse_float: Callable[[str], Any] | None = None) -> Any:
-    """line: the number of its first one. Raises: ValueError, which begins with the line, and says what is wrong there."""
+    """Parse a document whose first line has the number `line`, or raise a ValueError that begins with the faulty line."""
     try:
-        return json.loads(text, parse_constant=refuse_constant, parse_float=parse_float)
+        return json.loads(text, parse_constant=reject_constant, parse_float=parse_float)
     except json.JSONDecodeError as error:
         raise explained(text, error, line) from None
     except RecursionError:
@@ -30,17 +32,22 @@ def json_of(text: str, line: int = 1, parse_float: Callable[[str], Any] | None =
 
 
 def values_of(lines: Iterable[str], longest: int, line: int = 1) -> Iterator[tuple[int, Any]]:
-    """The documents that follow each other in a text of any length, and what stands in arrays, each with its line.
+    """Yield the line number and value of each document in a stream. Top-level arrays yield their elements.
 
-    longest: so many characters may one have. line: the number of the first. Raises: ValueError, as `json_of`.
+    Args:
+        max_chars: The maximum length of one value.
+        line: The number of the first line.
+
+    Raises:
+        ValueError: As in `parse_json`.
     """
     source = iter(lines)
-    decoder = json.JSONDecoder(parse_constant=refuse_constant)
+    decoder = json.JSONDecoder(parse_constant=reject_constant)
     text, at = "", 0
-    is_in_array = is_whole = False
+    is_in_array = is_at_end = False
     while True:
-        begin = (BETWEEN if is_in_array else BLANK).match(text, at)
-        assert begin is not None  # it matches nothing, too
+        begin = (ARRAY_SEPARATOR if is_in_array else WHITESPACE).match(text, at)
+        assert begin is not None  # The pattern also matches an empty string.
         line += text.count("\n", at, begin.end())
         at = begin.end()
         if at < len(text) and text[at] == ("]" if is_in_array else "["):
@@ -50,20 +57,22 @@ def values_of(lines: Iterable[str], longest: int, line: int = 1) -> Iterator[tup
         try:
             value, end = decoder.raw_decode(text, at)
         except json.JSONDecodeError as error:
-            if is_whole and at == len(text):
+            if is_at_end and at == len(text):
                 if is_in_array:
-                    raise ValueError(f"line {line}: it ends before the JSON does: a ] is missing") from None
+                    raise ValueError(f"line {line}: the JSON is incomplete: a ] is missing") from None
                 return
-            # More of it may mend what is wrong near the end.
-            if is_whole or (error.pos < len(text) - NEAR and "Unterminated" not in error.msg):
+            # More input may fix an error near the end.
+            if is_at_end or (
+                error.pos < len(text) - INCOMPLETE_TOKEN_CHARS and "Unterminated" not in error.msg
+            ):
                 raise explained(
                     text[at:], json.JSONDecodeError(error.msg, text[at:], error.pos - at), line
                 ) from None
             text, at = text[at:], 0
             if len(text) > longest:
                 raise ValueError(f"line {line}: it is too long for one record") from None
-            more = next_of(source, max(len(text), LEAST_READ))
-            is_whole = not more
+            more = read_chars(source, max(len(text), LEAST_READ))
+            is_at_end = not more
             text += more
         except RecursionError:
             raise ValueError(f"line {line}: it is nested too deeply") from None
@@ -73,55 +82,55 @@ def values_of(lines: Iterable[str], longest: int, line: int = 1) -> Iterator[tup
             at = end
 
 
-def next_of(lines: Iterator[str], least: int) -> str:
-    """So many characters, or what there is."""
-    found: list[str] = []
+def read_chars(lines: Iterator[str], min_chars: int) -> str:
+    """Read lines until they total `min_chars` characters or the input ends."""
+    chunks: list[str] = []
     size = 0
     for line in lines:
-        found.append(line)
+        chunks.append(line)
         size += len(line)
-        if size >= least:
+        if size >= min_chars:
             break
-    return "".join(found)
+    return "".join(chunks)
 
 
 def explained(text: str, error: json.JSONDecodeError, line: int) -> ValueError:
-    """line: the number of the text's first one."""
-    place, cause = cause_of(text, error)
-    return ValueError(f"line {line + text.count(chr(10), 0, place)}: {cause}")
+    """Return a readable version of `error`. `line` is the number of the text's first line."""
+    position, cause = cause_of(text, error)
+    return ValueError(f"line {line + text.count(chr(10), 0, position)}: {cause}")
 
 
-def refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"line 1: {name} is no number of JSON; write null")
+def reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"line 1: {name} is not a JSON number; write null")
 
 
 def cause_of(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
-    """Where it is, and what helps."""
+    """Return the position of the mistake, and a message that says how to fix it."""
     before = text[: error.pos].rstrip()
     after = text[error.pos :]
     rest = after.lstrip(", \t\r\n")
     word = re.match(r"\w*", after)
-    shown = repr(shortened(after.partition("\n")[0], SHOWN))
+    excerpt = repr(shortened(after.partition("\n")[0], SHOWN))
     if not text.strip():
         return 0, "it is empty"
     if rest[:1] and rest[0] in "]}" and (before.endswith(",") or after.startswith(",")):
-        return len(before) - before.endswith(","), f"a comma stands before {rest[0]}; remove it"
+        return len(before) - before.endswith(","), f"trailing comma before {rest[0]}; remove it"
     if error.msg == "Extra data":
-        return error.pos, f"{shown} stands behind the end of the JSON; give one document alone"
+        return error.pos, f"{excerpt} follows the end of the JSON; give only one document"
     if not after.strip():
-        return len(before), "it ends before the JSON does: a } or ] is missing"
+        return len(before), "the JSON is incomplete: a } or ] is missing"
     if after[0] in QUOTES:
-        return error.pos, f'JSON has texts in double quotes, as in "a book", and here is {shown}'
-    if word and word[0] in NO_VALUES:
-        return error.pos, f"{word[0]} is no JSON; write {NO_VALUES[word[0]]}"
+        return error.pos, f'JSON strings need double quotes, as in "a book", but found {excerpt}'
+    if word and word[0] in FOREIGN_LITERALS:
+        return error.pos, f"{word[0]} is not JSON; write {FOREIGN_LITERALS[word[0]]}"
     if after.startswith(("#", "//", "/*", "```")):
-        return error.pos, f"JSON has no comments, and {shown} is no part of it; remove it"
+        return error.pos, f"JSON has no comments; remove {excerpt}"
     if "delimiter" in error.msg:
-        return error.pos, f"{error.msg[10:13]} is missing before {shown}"
+        return error.pos, f"{error.msg[10:13]} is missing before {excerpt}"
     if "control character" in error.msg:
-        return error.pos, "a line break or tab stands in a text; write it as \\n or \\t"
+        return error.pos, "a string contains a line break or tab; write it as \\n or \\t"
     if "Unterminated" in error.msg:
-        return error.pos, f"a text has no end: behind {shown} a double quote is missing"
+        return error.pos, f"unterminated string: a double quote is missing after {excerpt}"
     if "escape" in error.msg:
-        return error.pos, "a backslash in a text is written twice"
-    return error.pos, f"{shown} is no JSON"
+        return error.pos, "invalid escape; write a backslash in a string twice"
+    return error.pos, f"{excerpt} is not JSON"

@@ -1,8 +1,8 @@
-"""Lines of a file or pipe that may never end, as bytes.
+r"""Reading of lines, as bytes, from a file or an endless pipe.
 
-Their beginning decides how they are read. A mark of Unicode, or UTF-16 without one, makes them text, and that is given in
-UTF-8. All other bytes stay as they are, since a record may hold any. Lines end with \\n or \\r\\n, or with \\r in a text
-that has no \\n.
+The first bytes decide the encoding. Input with a byte order mark, or in UTF-16 without one, is converted to UTF-8. Any
+other input is left unchanged, because a record can hold arbitrary bytes. Lines end with \n or \r\n, or with \r in text
+that has no \n.
 """
 
 from __future__ import annotations
@@ -11,57 +11,61 @@ import codecs
 from collections.abc import Callable, Iterable, Iterator
 
 READ_BYTES = 256 * 1024
-LONGEST = 128 << 20  # bytes
-LEAST = 8  # bytes from which UTF-16 is known without a mark
-ENOUGH = 64 * 1024  # bytes without \n, so that \r may end lines
+MAX_LINE_BYTES = 128 << 20
+MIN_UTF16_BYTES = 8  # The minimum needed to detect UTF-16 without a byte order mark.
+LINE_END_DETECTION_BYTES = 64 * 1024  # After this many bytes without \n, a \r can end a line.
 
 CONTROLS = bytes({*range(32), 127} - {*b"\t\n\r\f\x1b"})
-"""What no text has."""
+"""Control characters that do not occur in text."""
 
 
 def texts_of(lines: Iterable[tuple[int, bytes]]) -> Iterator[str]:
-    """Of lines with their numbers, each with \\n behind it. Raises: ValueError, which begins with the line."""
+    """Decode numbered lines and append a newline to each, or raise a ValueError that begins with the line number."""
     for number, line in lines:
         try:
             yield line.decode() + "\n"
         except UnicodeDecodeError:
-            raise ValueError(f"line {number}: it is not in UTF-8; save the file so") from None
+            raise ValueError(f"line {number}: invalid UTF-8; save the file as UTF-8") from None
 
 
-def is_surely(encoding: str, data: bytes) -> bool:
-    """Whether this is UTF-16 without a mark: nearly all is Latin, and a line ends. Records may have zero bytes, too."""
+def is_certainly_utf16(encoding: str, data: bytes) -> bool:
+    """Return whether data without a byte order mark is certainly UTF-16.
+
+    Records can contain zero bytes too, so nearly all characters must be Latin, and there must be a line ending.
+    """
     is_latin = data.count(0) > 3 / 4 * len(data) / 2
-    return len(data) >= LEAST and is_latin and any(end.encode(encoding) in data for end in "\n\r")
+    return len(data) >= MIN_UTF16_BYTES and is_latin and any(end.encode(encoding) in data for end in "\n\r")
 
 
 class InputLines:
-    """Lines without their ends. count: how many there were so far."""
+    """A reader that returns lines without their endings. `count` is the number of lines returned so far."""
 
-    def __init__(self, read: Callable[[int], bytes], longest: int = LONGEST) -> None:
-        """read: gives what there is, and waits only where there is nothing, as `read1` of a file does; b"" is the end."""
+    def __init__(self, read: Callable[[int], bytes], longest: int = MAX_LINE_BYTES) -> None:
+        """`read` behaves like a file's `read1`: it blocks only if nothing is available, and returns b"" at the end."""
         self.count = 0
         self.is_at_end = False
         self._read = read
-        self._longest = longest
+        self._max_line_bytes = longest
         self._decoder: codecs.IncrementalDecoder | None = None
-        self._has_begun = self._is_marked = False
-        self._line_end: bytes | None = None  # not known before the first one has come
-        self._rest: list[bytes] = []  # of a line whose end has not come
+        self._has_started = self._has_bom = False
+        self._line_end: bytes | None = None  # None until the first line ending arrives.
+        self._rest: list[bytes] = []  # The pieces of an incomplete line.
         self._rest_bytes = 0
 
     def more(self) -> list[bytes]:
-        """As many as come at once: typed ones singly, those of a file by the thousand. There may be none yet.
+        """Read once, and return the complete lines: possibly none, one typed line, or thousands from a file.
 
-        Raises: ValueError, which names the line.
+        Raises:
+            ValueError: A line is too long or wrongly encoded. The message names the line.
         """
-        if self._has_begun:
+        if self._has_started:
             data = self._read(READ_BYTES)
             self.is_at_end = not data
         else:
-            data = self._beginning()
-        data = self._in_utf8(data)
+            data = self._read_start()
+        data = self._to_utf8(data)
         if self._line_end is None:
-            data = self._with_line_end_known(data)
+            data = self._detect_line_end(data)
         if self._line_end == b"\r":
             data = data.replace(b"\r", b"\n")
         *lines, rest = data.split(b"\n")
@@ -70,48 +74,53 @@ class InputLines:
             self._rest, self._rest_bytes = [], 0
         self._rest.append(rest)
         self._rest_bytes += len(rest)
-        if self._rest_bytes > self._longest:
-            raise ValueError(f"line {self.count + len(lines) + 1} is longer than {self._longest} bytes")
+        if self._rest_bytes > self._max_line_bytes:
+            raise ValueError(
+                f"line {self.count + len(lines) + 1} is longer than {self._max_line_bytes} bytes"
+            )
         if self.is_at_end and self._rest_bytes:
             lines.append(b"".join(self._rest))
             self._rest = []
         self.count += len(lines)
         lines = [line.removesuffix(b"\r") for line in lines]
-        # Files that were put together have a mark each.
-        return [line.removeprefix(codecs.BOM_UTF8) for line in lines] if self._is_marked else lines
+        # Concatenated files have one byte order mark each.
+        return [line.removeprefix(codecs.BOM_UTF8) for line in lines] if self._has_bom else lines
 
-    def _beginning(self) -> bytes:
-        """What comes first, without its mark, and long enough to tell whether it has one."""
+    def _read_start(self) -> bytes:
+        """Read enough to detect the encoding, and return those bytes without the byte order mark."""
         from wire.saved_text import MARKS, encoding_of
 
-        self._has_begun = True
+        self._has_started = True
         data = piece = self._read(READ_BYTES)
         while piece and any(mark != data and mark.startswith(data) for mark, _ in MARKS):
             piece = self._read(READ_BYTES)
             data += piece
         self.is_at_end = not piece
         mark, encoding = encoding_of(data)
-        self._is_marked = bool(mark)
-        if encoding in (None, "utf-8") or not (mark or is_surely(encoding, data)):
+        self._has_bom = bool(mark)
+        if encoding in (None, "utf-8") or not (mark or is_certainly_utf16(encoding, data)):
             return data[len(mark) :]
         self._decoder = codecs.getincrementaldecoder(encoding)()
         return data[len(mark) :]
 
-    def _in_utf8(self, data: bytes) -> bytes:
-        """Raises: ValueError."""
+    def _to_utf8(self, data: bytes) -> bytes:
         if self._decoder is None:
             return data
         try:
             return self._decoder.decode(data, self.is_at_end).encode()
         except UnicodeError:
-            helps = "the input begins in UTF-16 and does not go on so; save all of it as UTF-8"
-            raise ValueError(f"line {self.count + 1}: {helps}") from None
+            cause = "the input starts in UTF-16 but does not continue in it; save all of it as UTF-8"
+            raise ValueError(f"line {self.count + 1}: {cause}") from None
 
-    def _with_line_end_known(self, data: bytes) -> bytes:
-        """With what came before, if that has lines of its own. When it came has no say, so \\n is waited for."""
+    def _detect_line_end(self, data: bytes) -> bytes:
+        r"""Detect the line ending, and return the data to split, including buffered data that may now contain lines.
+
+        The result must not depend on how the input was chunked, so a \r counts only at the end of the input or after
+        LINE_END_DETECTION_BYTES.
+        """
         if b"\n" in data:
             self._line_end = b"\n"
-        elif self.is_at_end or self._rest_bytes + len(data) >= ENOUGH:
+        elif self.is_at_end or self._rest_bytes + len(data) >= LINE_END_DETECTION_BYTES:
             data = b"".join([*self._rest, data])
             self._rest, self._rest_bytes = [], 0
             is_text = len(data.translate(None, CONTROLS)) == len(data)

@@ -1,4 +1,4 @@
-"""Paths, of which shells replace a part, and files with settings do not."""
+"""Parsing of paths, including the expansions that a shell performs but a settings file does not."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import re
 
 from pykbroker.text.words import QUOTES, unquoted
 
-HAS_DRIVES = bool(os.path.splitdrive("C:")[0])  # as Windows has them
+HAS_DRIVES = bool(os.path.splitdrive("C:")[0])  # True on Windows.
 
 
 def path_of(text: str) -> str:
-    """`~`, `$HOME` and file:// are replaced, and quotes go, unless exactly this name is there.
+    """Remove quotes and expand `~`, environment variables and file:// URLs, unless the literal path exists.
 
-    Raises: ValueError for what would make a folder of a strange name.
+    Raises:
+        ValueError: Using the path would create a directory with an unintended name.
     """
     if os.path.lexists(text):
         return text
@@ -23,23 +24,23 @@ def path_of(text: str) -> str:
 
         parts = urlsplit(path)
         if parts.netloc not in ("", "localhost"):
-            raise ValueError("a file of this machine has the URL file:///PATH")
+            raise ValueError("the URL of a local file has the form file:///PATH")
         path = path_in_url(parts.path)
     path = os.path.expandvars(os.path.expanduser(path))
     if HAS_DRIVES:
         check_windows_path(path)
     elif drive := re.match(r"([A-Za-z]):[\\/]?", path):
-        there = path[drive.end() :].replace("\\", "/")
-        raise ValueError(f"this is a path of Windows; in WSL it is /mnt/{drive[1].lower()}/{there}")
+        rest = path[drive.end() :].replace("\\", "/")
+        raise ValueError(f"this is a Windows path; in WSL it is /mnt/{drive[1].lower()}/{rest}")
     if path[:1] in QUOTES or path[-1:] in QUOTES:
-        raise ValueError("a quote begins or ends it; remove that")
+        raise ValueError("it begins or ends with a quote; remove the quote")
     if unknown := re.search(r"\$\{?\w+\}?|%\w+%", path) or re.match("~[^/]*", path):
-        raise ValueError(f"nobody has put a value in the place of {unknown[0]}; write the whole path")
+        raise ValueError(f"{unknown[0]} could not be expanded; write the full path")
     return path
 
 
 def path_in_url(text: str) -> str:
-    """Of a file. `file:///C:/data` has a slash before the drive."""
+    """Decode the path of a file URL, dropping the slash before the drive in `file:///C:/data`."""
     from urllib.parse import unquote
 
     path = unquote(text)
@@ -47,18 +48,18 @@ def path_in_url(text: str) -> str:
 
 
 def check_windows_path(path: str) -> None:
-    """What Windows takes for another path than the one that is meant. Raises: ValueError."""
+    """Raise ValueError for a path that Windows would interpret differently than the user intended."""
     if '"' in path:
         raise ValueError(
-            'a quote stands in it: where a path ends in \\", that is a quote; leave out the backslash'
+            'it contains a quote, because a trailing \\" escapes the quote; leave out the backslash'
         )
     if re.match(r"[A-Za-z]:(?![\\/])|\\[^\\/]*$|.*[\0-\x1f]", path, re.DOTALL):
         raise ValueError(
-            "write it from its drive on, as C:/data; in a file of settings a backslash is written twice"
+            "write the full path with its drive, as in C:/data; in a settings file, write each backslash twice"
         )
 
 
 def is_within(path: str, folder: str) -> bool:
-    """Whether a folder holds a path, or is it. Both are absolute."""
+    """Return whether `path` is `folder` or lies inside it. Both must be absolute."""
     path, folder = os.path.normcase(path), os.path.normcase(folder)
     return path == folder or path.startswith(os.path.join(folder, ""))

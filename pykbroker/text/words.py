@@ -1,4 +1,4 @@
-"""Lists, yes or no, and names of settings, as people type them or as scripts put them together; and counted things."""
+"""Parsing of lists, booleans and setting names, and formatting of lists and counts for messages."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ QUOTES = {
     "«": "»",
     "\N{LEFT SINGLE QUOTATION MARK}": "\N{RIGHT SINGLE QUOTATION MARK}",
 }
-"""Also those that word processors and web pages make of them."""
+"""Opening and closing quotes, including the typographic ones of word processors and web pages."""
 
 
 def unquoted(text: str) -> str:
-    """Without the quotes that a shell would have taken away, and that `docker run --env-file` and .properties keep."""
+    """Strip the surrounding quotes, which a shell removes but `docker run --env-file` and .properties files keep."""
     text = text.strip()
     end = QUOTES.get(text[:1])
     if end and len(text) > 1 and text.find(end, 1) == len(text) - 1:
@@ -26,9 +26,9 @@ def unquoted(text: str) -> str:
 
 
 def list_of(text: str, separators: str = ",") -> list[str]:
-    """Without blanks, quotes and empty places. separators: each of these signs ends a part, and a blank only if it is one.
+    """Split a list at line breaks and at each character of `separators`, dropping whitespace, quotes and empty items.
 
-    Python's `['a', 'b']` is a list, too.
+    Python's `['a', 'b']` is accepted too.
     """
     text = unquoted(text)
     if text.startswith("[") and text.find("]") == len(text) - 1:
@@ -38,7 +38,7 @@ def list_of(text: str, separators: str = ",") -> list[str]:
 
 
 def yes_or_no(text: str) -> bool:
-    """Kafka takes true and false, in capitals or not, and nothing else. Raises: ValueError."""
+    """Parse `true` or `false` in any case, as Kafka does, or raise ValueError."""
     word = text.strip().lower()
     if word not in ("true", "false"):
         raise ValueError("not true or false")
@@ -46,29 +46,29 @@ def yes_or_no(text: str) -> bool:
 
 
 def same_name(name: str, known: Iterable[str]) -> str | None:
-    """The one of these that is meant by `Num.Partitions`, `num-partitions` or `NUM_PARTITIONS`; None: there is none."""
+    """Return the known name that `name` spells, such as `num.partitions` for `Num-Partitions` or `NUM_PARTITIONS`."""
     if name in known:
         return name
-    wanted = letters_of(name)
-    return next((each for each in known if letters_of(each) == wanted), None)
+    normalized = normalize_name(name)
+    return next((each for each in known if normalize_name(each) == normalized), None)
 
 
 def nearest(name: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
-    """The one of these that looks most like it, for a hint; None: none does. likeness: 1 is the same."""
-    from difflib import get_close_matches  # rare, so it is imported here
+    """Return the most similar known name for a hint, or None if none reaches `cutoff` (1 means identical)."""
+    from difflib import get_close_matches  # Rarely needed.
 
     return next(iter(get_close_matches(name, [*known], 1, likeness)), None)
 
 
-def letters_of(name: str) -> str:
+def normalize_name(name: str) -> str:
     return unquoted(name).lower().replace("_", ".").replace("-", ".")
 
 
 def first_of(names: Sequence[str], most: int = 10) -> str:
-    """So many of them, for a line that people read."""
+    """Join the first `limit` names for a message."""
     return ", ".join(names[:most]) + (", ..." if len(names) > most else "")
 
 
-def counted(number: int, what: str) -> str:
-    """1 partition, 2 partitions."""
-    return f"{number} {what}{'' if number == 1 else 's'}"
+def counted(number: int, noun: str) -> str:
+    """Format a count with its noun: "1 partition", "2 partitions"."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,1 +1,1 @@
-"""What Windows does otherwise, behind the interfaces of `pykbroker/machine` and `pykbroker/program_log.py`."""
+"""The Windows implementations of the interfaces in `pykbroker/machine` and `pykbroker/program_log.py`."""

@@ -1,4 +1,7 @@
-"""See pykbroker/machine/children.py. A child ends when its standard input does, and so not later than this process."""
+"""Child brokers on Windows; see pykbroker/machine/children.py.
+
+A child exits when its standard input closes, so it never outlives this process.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from pykbroker.windows.endings import ENDS_WITH_STDIN
 
 assert sys.platform == "win32"
 
-LONGEST_LINE = 64 * 1024
+MAX_LINE_BYTES = 64 * 1024
 
 
 class Spawned:
-    """A new interpreter."""
+    """A child that runs in a new interpreter."""
 
     def __init__(self, process: trio.Process) -> None:
         assert process.stdin is not None
@@ -31,33 +34,33 @@ class Spawned:
         return self._process.returncode
 
     async def ready(self) -> str:
-        """It says the address behind what it says to people."""
-        said = b""
-        while not (said.endswith(b"\n") and b" " not in said.splitlines()[-1]):
+        """Wait for the child's address, which follows its human-readable output. Return "" if it exits first."""
+        output = b""
+        while not (output.endswith(b"\n") and b" " not in output.splitlines()[-1]):
             data = await self._stdout.receive_some()
             if not data:
                 return ""
-            said = (said + data)[-LONGEST_LINE:]
-        return said.splitlines()[-1].decode()
+            output = (output + data)[-MAX_LINE_BYTES:]
+        return output.splitlines()[-1].decode()
 
     def terminate(self) -> None:
-        self._stdin.close()  # type: ignore[attr-defined]  # a stream of a pipe has it
+        self._stdin.close()  # type: ignore[attr-defined]  # A pipe's stream has close().
 
 
 async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned:
-    """arguments: of `pykbroker`."""
+    """Start `pykbroker` with these arguments."""
     process = await trio.lowlevel.open_process(
         [sys.executable, "-m", "pykbroker", *arguments, "--ready-fd=1"],
         env={**environ, ENDS_WITH_STDIN: "1"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        # A Ctrl-C or a closed window is for the parent, which stops them in their order.
+        # Only the parent receives Ctrl-C or a closed window, so that it can stop its children in order.
         creationflags=subprocess.CREATE_NO_WINDOW,
     )
     return Spawned(process)
 
 
 def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Spawned] | None:
-    """It works nowhere."""
+    """Return None, because Windows cannot fork."""
     return None

@@ -1,10 +1,11 @@
-"""How a process hears from its console, or from the program that has started it, that it is to end.
+"""Shutdown requests on Windows, from the console or from the parent process.
 
-Python's own signals come too late: the system ends the process as soon as it has been told of a closed window, and a thread
-that waits for a lock hears no Ctrl-C. So this listens to the console itself, in the thread in which the system tells it.
+Python's signal handlers run too late: Windows terminates the process as soon as the handler for a closed window
+returns, and a thread that waits for a lock does not see Ctrl-C. So this module installs its own console control
+handler, which Windows calls in a new thread.
 
-No program can send another one a signal that has no console. Whoever starts a broker with ENDS_WITH_STDIN in its environment
-ends it by closing its standard input, which also happens when that program dies.
+A process without a console cannot receive signals. A parent therefore sets PYKBROKER_ENDS_WITH_STDIN, and stops the
+broker by closing its standard input. That also happens when the parent dies.
 """
 
 from __future__ import annotations
@@ -23,96 +24,97 @@ assert sys.platform == "win32"
 
 CTRL_C, CTRL_BREAK = 0, 1
 EXIT_CODES = {CTRL_C: 130, CTRL_BREAK: 0}
-PATIENCE_S = 1.0
-HANGUP = 129  # a closed window, the end of the session, or that of the machine
+INTERRUPT_TIMEOUT_S = 1.0
+HANGUP = 129  # The window was closed, the user logged off, or the machine is shutting down.
 
 Handler = ctypes.WINFUNCTYPE(wintypes.BOOL, wintypes.DWORD)
 set_handler = ctypes.WinDLL("kernel32", use_last_error=True).SetConsoleCtrlHandler
 handlers: list[object] = []
-"""The system knows them by their addresses alone."""
+"""Keeps the handlers alive, because Windows holds only their addresses."""
 
-told_of_stdin: list[Callable[[int], object]] = []
-stdin_has_ended = threading.Event()
+stdin_listeners: list[Callable[[int], object]] = []
+stdin_closed = threading.Event()
 
 
 @contextmanager
-def endings_heard(tell: Callable[[int], object]) -> Iterator[None]:
-    is_last = False
+def endings_heard(notify: Callable[[int], object]) -> Iterator[None]:
+    is_terminating = False
 
-    def hear(event: int) -> bool:
-        nonlocal is_last
-        is_last = event not in EXIT_CODES
-        tell(EXIT_CODES.get(event, HANGUP))
-        if is_last:
-            threading.Event().wait()  # when this returns, the process is gone; the system waits for some seconds
+    def on_event(event: int) -> bool:
+        nonlocal is_terminating
+        is_terminating = event not in EXIT_CODES
+        notify(EXIT_CODES.get(event, HANGUP))
+        if is_terminating:
+            # Windows terminates the process when this returns, or after a few seconds.
+            threading.Event().wait()
         return True
 
-    handler = Handler(hear)
+    handler = Handler(on_event)
     handlers.append(handler)
     set_handler(handler, True)
     if os.environ.pop(ENDS_WITH_STDIN, None):
-        threading.Thread(target=hear_end_of, args=(taken_stdin(),), daemon=True).start()
-    told_of_stdin.append(tell)
-    if stdin_has_ended.is_set():
-        tell(0)
+        threading.Thread(target=watch_stdin, args=(detach_stdin(),), daemon=True).start()
+    stdin_listeners.append(notify)
+    if stdin_closed.is_set():
+        notify(0)
     try:
         yield
     finally:
-        told_of_stdin.remove(tell)
-        if not is_last:  # else the system has its list of handlers locked
+        stdin_listeners.remove(notify)
+        if not is_terminating:  # Otherwise Windows holds the lock on its list of handlers.
             set_handler(handler, False)
             handlers.remove(handler)
 
 
 def end_hung_waits() -> None:
-    """Ctrl-C also ends a command whose main thread waits for a lock or a socket: there Python tells it of no signal."""
+    """Make Ctrl-C exit the process even if the main thread is blocked on a lock or socket, where Python runs no handler."""
     main = threading.main_thread().ident
     assert main is not None
 
-    def place() -> tuple[int, int]:
+    def main_position() -> tuple[int, int]:
         frame = sys._current_frames()[main]
         return id(frame), frame.f_lasti
 
-    def end_if_still_at(before: tuple[int, int]) -> None:
-        if place() == before:
+    def exit_if_still_at(before: tuple[int, int]) -> None:
+        if main_position() == before:
             os._exit(EXIT_CODES[CTRL_C])
 
-    def hear(event: int) -> bool:
+    def on_event(event: int) -> bool:
         if event == CTRL_C:
-            timer = threading.Timer(PATIENCE_S, end_if_still_at, (place(),))
+            timer = threading.Timer(INTERRUPT_TIMEOUT_S, exit_if_still_at, (main_position(),))
             timer.daemon = True
             timer.start()
-        return False  # Python is to hear it, too
+        return False  # Let Python's handler run too.
 
-    handler = Handler(hear)
+    handler = Handler(on_event)
     handlers.append(handler)
     set_handler(handler, True)
 
 
-def taken_stdin() -> int:
-    """A descriptor of its own for the standard input, which reads from nowhere from now on.
+def detach_stdin() -> int:
+    """Move standard input to a private descriptor and return it. Descriptor 0 then reads from the null device.
 
-    While a thread waits to read a pipe, whoever else asks anything of that pipe waits, too. Libraries ask what kind of file
-    the standard input is when they are loaded, and Python does at its end.
+    While one thread is blocked reading a pipe, every other operation on that pipe blocks too. Libraries query the file
+    type of standard input when they are imported, and Python does so at exit.
     """
-    own, nowhere = os.dup(0), os.open(os.devnull, os.O_RDONLY)
-    os.dup2(nowhere, 0)
-    os.close(nowhere)
+    own, null = os.dup(0), os.open(os.devnull, os.O_RDONLY)
+    os.dup2(null, 0)
+    os.close(null)
     return own
 
 
-def hear_end_of(stdin: int) -> None:
-    """Once in a process, whose broker may begin anew meanwhile."""
+def watch_stdin(stdin: int) -> None:
+    """Notify the listeners when standard input closes. This runs once per process, even if the broker restarts."""
     while os.read(stdin, 4096):
         pass
-    stdin_has_ended.set()
-    for tell in [*told_of_stdin]:
-        tell(0)
+    stdin_closed.set()
+    for notify in [*stdin_listeners]:
+        notify(0)
 
 
 @contextmanager
 def endings_held_back() -> Iterator[None]:
-    """Processes that are started here end with this one anyway."""
+    """Do nothing: children that start in this block exit with this process anyway."""
     yield
 
 

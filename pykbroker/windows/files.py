@@ -1,16 +1,16 @@
-r"""What `os` does with files elsewhere: the calls that machine/files.py makes, by the same names and with the same errors.
+r"""POSIX file semantics on Windows: the `os` functions that machine/files.py calls, with the same names and errors.
 
-What Python opens nobody can rename or remove until it is closed, and a log is rolled, compacted and deleted while consumers
-read it. Here a file is opened so that all of that goes on, and its descriptor is Windows' own handle.
+A file that Python opens cannot be renamed or deleted until it is closed, but logs are rolled, compacted and deleted
+while consumers read them. This module opens files with full sharing, and uses Windows handles as descriptors.
 
-A name is free as soon as its file is removed or another one takes it, though somebody still has the old file open. Systems
-before Windows 10 1809, and file systems other than NTFS, cannot do that: there the old file first takes a name beside its
-directory, which goes with the last who has it open.
+A name is free as soon as its file is deleted or replaced, even if the old file is still open. Windows before 10 1809
+and file systems other than NTFS cannot do that. There, the old file is first moved to a temporary name next to its
+directory, and disappears when its last handle closes.
 
-Virus scanners, indexers and backups hold files for moments. What they keep from being done is tried again for two seconds in
-the threads that work for a disk. The event loop waits some milliseconds; then the error says that it is to be tried later.
+Virus scanners, indexers and backup tools hold files briefly. Worker threads retry a blocked operation for two seconds.
+The event loop retries for a few milliseconds, and then gets an error that tells it to try later.
 
-All paths get the prefix \\?\, by which they may be long, and names such as `aux.1` are not those of devices.
+Every path gets the prefix \\?\, which allows long paths and keeps names such as `aux.1` from being treated as devices.
 """
 
 from __future__ import annotations
@@ -35,36 +35,37 @@ Buffer = bytes | bytearray | memoryview
 T = TypeVar("T")
 
 O_RDONLY, O_RDWR, O_CREAT = os.O_RDONLY, os.O_RDWR, os.O_CREAT
-O_CLOEXEC = 0  # a handle is inherited only by who is given it
+O_CLOEXEC = 0  # Handles are inherited only on request.
 
 READ, WRITE, DELETE = 0x8000_0000, 0x4000_0000, 0x0001_0000
-SHARE_ALL = 0x7  # reading, writing, and removing or renaming
+SHARE_ALL = 0x7  # Share reading, writing, and deleting or renaming.
 OPEN_EXISTING, OPEN_ALWAYS = 3, 4
-OF_DIRECTORY, OF_LINK = 0x0200_0000, 0x0020_0000  # what else is opened: a directory, and a link itself
+# Allow opening a directory; open a link instead of its target.
+BACKUP_SEMANTICS, OPEN_REPARSE_POINT = 0x0200_0000, 0x0020_0000
 LOCK_EXCLUSIVELY_NOW = 0x3
-NO_HANDLE = ctypes.c_void_p(-1).value
+INVALID_HANDLE = ctypes.c_void_p(-1).value
 
-# Of SetFileInformationByHandle.
+# Information classes of SetFileInformationByHandle.
 END_OF_FILE, DISPOSITION_EX, RENAME_EX = 6, 21, 22
-REMOVE_AT_ONCE = 0x1 | 0x2 | 0x10  # delete, with POSIX semantics, also what is read-only
-REPLACE_AT_ONCE = 0x1 | 0x2 | 0x40  # the same for a file of the new name
+POSIX_DELETE = 0x1 | 0x2 | 0x10  # Delete with POSIX semantics, even if the file is read-only.
+POSIX_REPLACE = 0x1 | 0x2 | 0x40  # The same for the target of a rename.
 
-END_REACHED = 38
-UNKNOWN = 1, 50, 87  # how a system or a file system says that it does not have such a call
-IN_USE = 32, 33, 303  # somebody does not share it, has locked it, or is about to remove it
-HELD = 5, *IN_USE  # access denied: for this reason, or for good
-FIRST_WAIT_S = 0.001  # doubled each time
-MOST_WAITS, MOST_WAITS_OF_LOOP = 11, 3  # two seconds and seven milliseconds
-IS_URGENT = ContextVar("is_urgent", default=False)
+ERROR_HANDLE_EOF = 38
+UNSUPPORTED_ERRORS = 1, 50, 87  # The system or file system does not support the call.
+IN_USE_ERRORS = 32, 33, 303  # Sharing violation, lock violation, delete pending.
+RETRIABLE_ERRORS = 5, *IN_USE_ERRORS  # Access denied (5) can be temporary or permanent.
+INITIAL_BACKOFF_S = 0.001  # Doubles with each retry.
+MAX_RETRIES, MAX_EVENT_LOOP_RETRIES = 11, 3  # Two seconds and seven milliseconds in total.
+MAY_BLOCK_EVENT_LOOP = ContextVar("is_urgent", default=False)
 
-PUT_AWAY = count()
+DELETED_COUNTER = count()
 
-MOST_AT_ONCE = 1 << 30  # bytes of one call
+MAX_IO_BYTES = 1 << 30
 MOST_HANDLES = 1 << 24
 
 
 class Overlapped(ctypes.Structure):
-    """Where in the file something is done."""
+    """An OVERLAPPED structure, which gives the file position of an operation."""
 
     _fields_ = (
         ("internal", ctypes.c_void_p),
@@ -92,19 +93,19 @@ for name, arguments in {
     getattr(KERNEL, name).argtypes = arguments
 KERNEL.CreateFileW.restype = KERNEL.ReOpenFile.restype = HANDLE
 
-# As os.read does it: the bytes are read into the object that is returned.
+# Like os.read, read directly into the bytes object that is returned.
 new_bytes = ctypes.pythonapi.PyBytes_FromStringAndSize
 new_bytes.argtypes, new_bytes.restype = (ctypes.c_char_p, ctypes.c_ssize_t), ctypes.py_object
 
 
-def failure(path: str | None = None) -> OSError:
-    """Why the last call has failed."""
+def last_error(path: str | None = None) -> OSError:
+    """Return the error of the last failed call."""
     code = ctypes.get_last_error()
     return OSError(0, ctypes.FormatError(code).strip(), path, code)
 
 
-def whole(path: str) -> str:
-    r"""An absolute path with the prefix \\?\, which has to have backslashes, and no `..`."""
+def extended_path(path: str) -> str:
+    r"""Return the absolute path with the prefix \\?\, which requires backslashes and allows no `..`."""
     if path.startswith("\\\\?\\"):
         return path.replace("/", "\\")
     drive, rest = ntpath.splitdrive(path)
@@ -114,56 +115,60 @@ def whole(path: str) -> str:
     return f"\\\\?\\UNC{path[1:]}" if path.startswith("\\\\") else f"\\\\?\\{path}"
 
 
-def patiently(action: Callable[[], T], held: Container[int] = HELD) -> T:
-    """Does it again while somebody holds the file. Raises: BlockingIOError if the event loop cannot wait for that."""
-    tried = 0
+def retry_while_in_use(action: Callable[[], T], retriable: Container[int] = RETRIABLE_ERRORS) -> T:
+    """Call `action`, retrying while another process holds the file.
+
+    Raises:
+        BlockingIOError: The file is still held, and the event loop cannot wait any longer.
+    """
+    retries = 0
     while True:
         try:
             return action()
         except OSError as error:
-            if error.winerror not in held or tried == MOST_WAITS:
+            if error.winerror not in retriable or retries == MAX_RETRIES:
                 raise
-            if tried == MOST_WAITS_OF_LOOP and in_event_loop() and not IS_URGENT.get():
-                if error.winerror not in IN_USE:
+            if retries == MAX_EVENT_LOOP_RETRIES and in_event_loop() and not MAY_BLOCK_EVENT_LOOP.get():
+                if error.winerror not in IN_USE_ERRORS:
                     raise
                 raise BlockingIOError(
                     errno.EAGAIN, "another program holds this file", error.filename
                 ) from None
-        time.sleep(FIRST_WAIT_S * 2**tried)
-        tried += 1
+        time.sleep(INITIAL_BACKOFF_S * 2**retries)
+        retries += 1
 
 
 @contextmanager
 def waiting_for_others() -> Iterator[None]:
-    """The event loop waits here as long as threads do."""
-    token = IS_URGENT.set(True)
+    """Let the event loop retry for as long as worker threads do."""
+    token = MAY_BLOCK_EVENT_LOOP.set(True)
     try:
         yield
     finally:
-        IS_URGENT.reset(token)
+        MAY_BLOCK_EVENT_LOOP.reset(token)
 
 
 def in_event_loop() -> bool:
-    from trio.lowlevel import in_trio_run  # many commands do without
+    from trio.lowlevel import in_trio_run  # Many commands do not need Trio.
 
     return in_trio_run()
 
 
-# open files
+# Operations on open files
 
 
 def open(path: str, flags: int, mode: int = 0) -> int:
-    """mode: rights come from the directory."""
+    """Open a file. `mode` is ignored, because permissions are inherited from the directory."""
     access = READ | WRITE if flags & O_RDWR else READ
-    how = OPEN_ALWAYS if flags & O_CREAT else OPEN_EXISTING
-    return patiently(lambda: _handle(whole(path), access, how), IN_USE)
+    disposition = OPEN_ALWAYS if flags & O_CREAT else OPEN_EXISTING
+    return retry_while_in_use(lambda: _handle(extended_path(path), access, disposition), IN_USE_ERRORS)
 
 
-def _handle(path: str, access: int, how: int = OPEN_EXISTING, attributes: int = 0) -> int:
-    found: int | None = KERNEL.CreateFileW(path, access, SHARE_ALL, None, how, attributes, None)
-    if found is None or found == NO_HANDLE:
-        raise failure(path)
-    return found
+def _handle(path: str, access: int, disposition: int = OPEN_EXISTING, attributes: int = 0) -> int:
+    handle: int | None = KERNEL.CreateFileW(path, access, SHARE_ALL, None, disposition, attributes, None)
+    if handle is None or handle == INVALID_HANDLE:
+        raise last_error(path)
+    return handle
 
 
 def close(fd: int) -> None:
@@ -179,12 +184,12 @@ def pread(fd: int, length: int, position: int) -> bytes:
 
 
 def _read(fd: int, length: int, at: Overlapped | None) -> bytes:
-    length = min(length, MOST_AT_ONCE)
+    length = min(length, MAX_IO_BYTES)
     data: bytes = new_bytes(None, length)
     done = DWORD()
     is_done = KERNEL.ReadFile(fd, data, length, ctypes.byref(done), at)
-    if not is_done and ctypes.get_last_error() != END_REACHED:
-        raise failure()
+    if not is_done and ctypes.get_last_error() != ERROR_HANDLE_EOF:
+        raise last_error()
     return data if done.value == length else data[: done.value]
 
 
@@ -193,30 +198,30 @@ def pwritev(fd: int, buffers: Sequence[Buffer], position: int) -> int:
 
 
 def pwrite(fd: int, data: Buffer, position: int) -> int:
-    done, size = DWORD(), min(len(data), MOST_AT_ONCE)
+    done, size = DWORD(), min(len(data), MAX_IO_BYTES)
     if not KERNEL.WriteFile(fd, bytes(data), size, ctypes.byref(done), Overlapped(position=position)):
-        raise failure()
+        raise last_error()
     return done.value
 
 
 def ftruncate(fd: int, size: int) -> None:
-    """Python's own writes zeros where the file becomes longer."""
-    _inform(fd, END_OF_FILE, ctypes.c_int64(size))
+    """Set the file's size. Unlike Python's version, this does not write zeros when the file grows."""
+    _set_information(fd, END_OF_FILE, ctypes.c_int64(size))
 
 
-def _inform(fd: int, kind: int, value: ctypes.Structure | ctypes._SimpleCData[int]) -> None:
+def _set_information(fd: int, kind: int, value: ctypes.Structure | ctypes._SimpleCData[int]) -> None:
     if not KERNEL.SetFileInformationByHandle(fd, kind, ctypes.byref(value), ctypes.sizeof(value)):
-        raise failure()
+        raise last_error()
 
 
 def fdatasync(fd: int) -> None:
-    """By a handle of its own. Each does one thing at a time, and who appends would wait for the disk."""
+    """Flush through a separate handle. A handle runs one operation at a time, so appends would wait for the disk."""
     own = KERNEL.ReOpenFile(fd, WRITE, SHARE_ALL, 0)
-    if own is None or own == NO_HANDLE:  # the file was removed
+    if own is None or own == INVALID_HANDLE:  # The file was deleted.
         own = fd
     try:
         if not KERNEL.FlushFileBuffers(own):
-            raise failure()
+            raise last_error()
     finally:
         if own != fd:
             close(own)
@@ -229,12 +234,12 @@ class Status(NamedTuple):
 def fstat(fd: int) -> Status:
     size = ctypes.c_int64()
     if not KERNEL.GetFileSizeEx(fd, ctypes.byref(size)):
-        raise failure()
+        raise last_error()
     return Status(size.value)
 
 
 class Lock:
-    """Of a whole file, as Java's FileChannel.lock takes it: a Kafka broker and ours see each other's."""
+    """A lock on a whole file, compatible with Java's FileChannel.lock, so that Kafka and pykbroker exclude each other."""
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
@@ -249,53 +254,52 @@ def lock(path: str) -> Lock | None:
     fd = open(path, O_RDWR | O_CREAT)
     if KERNEL.LockFileEx(fd, LOCK_EXCLUSIVELY_NOW, 0, 0xFFFF_FFFF, 0x7FFF_FFFF, Overlapped()):
         return Lock(fd)
-    error = failure(path)
+    error = last_error(path)
     close(fd)
-    if error.winerror in HELD:
+    if error.winerror in RETRIABLE_ERRORS:
         return None
     raise error
 
 
-# names
+# Operations on paths
 
 
 def stat(path: str) -> os.stat_result:
-    return os.stat(whole(path))
+    return os.stat(extended_path(path))
 
 
 def utime(path: str, *, ns: tuple[int, int]) -> None:
-    os.utime(whole(path), ns=ns)
+    os.utime(extended_path(path), ns=ns)
 
 
 def scandir(path: str) -> os._ScandirIterator[str]:
-    return os.scandir(whole(path))
+    return os.scandir(extended_path(path))
 
 
 def mkdir(path: str) -> None:
-    os.mkdir(whole(path))
+    os.mkdir(extended_path(path))
 
 
 def makedirs(path: str, *, exist_ok: bool) -> None:
-    os.makedirs(whole(path), exist_ok=exist_ok)
+    os.makedirs(extended_path(path), exist_ok=exist_ok)
 
 
 def isdir(path: str) -> bool:
-    return ntpath.isdir(whole(path))
+    return ntpath.isdir(extended_path(path))
 
 
 def lexists(path: str) -> bool:
-    return ntpath.lexists(whole(path))
+    return ntpath.lexists(extended_path(path))
 
 
 def space(path: str) -> tuple[int, int]:
-    total, _, free = shutil.disk_usage(whole(path))
+    total, _, free = shutil.disk_usage(extended_path(path))
     return total, free
 
 
 def sync_directory(path: str) -> None:
-    """NTFS keeps the order of changes to directories. It writes them down for who may write to the directory; others go
-    without."""
-    with suppress(OSError), _opened(whole(path), WRITE, OF_DIRECTORY) as fd:
+    """Flush a directory if this process may write to it. NTFS preserves the order of directory changes in any case."""
+    with suppress(OSError), _opened(extended_path(path), WRITE, BACKUP_SEMANTICS) as fd:
         KERNEL.FlushFileBuffers(fd)
 
 
@@ -309,49 +313,53 @@ def _opened(path: str, access: int, attributes: int) -> Iterator[int]:
 
 
 def rmdir(path: str) -> None:
-    patiently(lambda: os.rmdir(whole(path)))
+    retry_while_in_use(lambda: os.rmdir(extended_path(path)))
 
 
 def unlink(path: str) -> None:
-    patiently(lambda: _unlink(whole(path)))
+    retry_while_in_use(lambda: _unlink(extended_path(path)))
 
 
 def _unlink(path: str) -> None:
     try:
-        with _opened(path, DELETE, OF_LINK) as fd:
-            _inform(fd, DISPOSITION_EX, DWORD(REMOVE_AT_ONCE))
+        with _opened(path, DELETE, OPEN_REPARSE_POINT) as fd:
+            _set_information(fd, DISPOSITION_EX, DWORD(POSIX_DELETE))
     except OSError as error:
-        if error.winerror not in UNKNOWN:
+        if error.winerror not in UNSUPPORTED_ERRORS:
             raise
-        os.unlink(_put_away(path))
+        os.unlink(_move_aside(path))
 
 
-def _put_away(path: str) -> str:
-    """Renames a file. Returns the new path: it is in another directory, so that its own one can go before it does."""
+def _move_aside(path: str) -> str:
+    """Move a file to a temporary name and return that, outside its directory if possible so that this can be removed."""
     directory = ntpath.dirname(path)
-    name = f".{os.getpid()}-{next(PUT_AWAY)}.deleted"
-    away = ntpath.join(ntpath.dirname(directory), name)
+    name = f".{os.getpid()}-{next(DELETED_COUNTER)}.deleted"
+    temporary = ntpath.join(ntpath.dirname(directory), name)
     try:
-        os.rename(path, away)
-    except OSError:  # nobody may write there, or it is another volume
-        away = ntpath.join(directory, name)
-        os.rename(path, away)
-    return away
+        os.rename(path, temporary)
+    except OSError:  # The parent directory is not writable, or is on another volume.
+        temporary = ntpath.join(directory, name)
+        os.rename(path, temporary)
+    return temporary
 
 
 def replace(old: str, new: str) -> None:
-    """Raises: OSError with EXDEV for a directory in which a file is open. It takes no other name, but its files do."""
-    patiently(lambda: _replace(whole(old), whole(new)))
+    """Rename a file or directory, replacing the target.
+
+    Raises:
+        OSError: With EXDEV for a directory that contains an open file. Its files can still be moved one by one.
+    """
+    retry_while_in_use(lambda: _replace(extended_path(old), extended_path(new)))
 
 
 def _replace(old: str, new: str) -> None:
     try:
         os.replace(old, new)
     except OSError as error:
-        if error.winerror not in HELD:
+        if error.winerror not in RETRIABLE_ERRORS:
             raise
         if ntpath.isdir(old) and ntpath.isdir(new):
-            os.rmdir(new)  # unless something is in it
+            os.rmdir(new)  # Fails unless it is empty.
             return _replace(old, new)
         if ntpath.isdir(old):
             raise OSError(errno.EXDEV, "a file is open in this directory", old) from None
@@ -361,25 +369,25 @@ def _replace(old: str, new: str) -> None:
 
 
 def _replace_open(old: str, new: str) -> None:
-    """Where somebody has the file `new` open."""
+    """Replace the file `new` while it is open."""
     try:
-        with _opened(old, DELETE, OF_LINK) as fd:
-            _inform(fd, RENAME_EX, _rename_information(new))
+        with _opened(old, DELETE, OPEN_REPARSE_POINT) as fd:
+            _set_information(fd, RENAME_EX, _rename_information(new))
     except OSError as error:
-        if error.winerror not in UNKNOWN:
-            with _opened(new, DELETE, OF_LINK):  # which says so if somebody does not share it
+        if error.winerror not in UNSUPPORTED_ERRORS:
+            with _opened(new, DELETE, OPEN_REPARSE_POINT):  # Raises a sharing violation if that is the cause.
                 raise
-        away = _put_away(new)
+        temporary = _move_aside(new)
         try:
             os.rename(old, new)
         except OSError:
-            os.rename(away, new)
+            os.rename(temporary, new)
             raise
-        os.unlink(away)
+        os.unlink(temporary)
 
 
 def _rename_information(new: str) -> ctypes.Structure:
-    """FILE_RENAME_INFO: flags, a directory that is not given, and the name with its length."""
+    """Build a FILE_RENAME_INFO for the target `new`, without a root directory."""
     text = new.encode("utf-16-le")
 
     class Information(ctypes.Structure):
@@ -390,4 +398,4 @@ def _rename_information(new: str) -> ctypes.Structure:
             ("name", ctypes.c_char * (len(text) + 2)),
         )
 
-    return Information(REPLACE_AT_ONCE, None, len(text), text)
+    return Information(POSIX_REPLACE, None, len(text), text)

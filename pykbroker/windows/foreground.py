@@ -1,7 +1,7 @@
-"""See pykbroker/machine/foreground.py.
+"""Running a command in the foreground on Windows; see pykbroker/machine/foreground.py.
 
-The command shares this process's console, so it receives Ctrl-C itself. It runs in a job object, which Windows terminates
-when this process ends.
+The command shares this process's console, so it receives Ctrl-C itself. It runs in a job object, which Windows
+terminates when this process exits.
 """
 
 from __future__ import annotations

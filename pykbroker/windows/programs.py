@@ -1,4 +1,4 @@
-"""See pykbroker/machine/programs.py. A group is a job of Windows, which also ends when this process does."""
+"""Process groups on Windows; see pykbroker/machine/programs.py."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ assert sys.platform == "win32"
 APART: dict[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
 
 ACCOUNTING, LIMITS = 1, 9
-ENDS_WITH_ITS_HANDLE = 0x2000
-MAY_WAIT, NOT_YET, ACCESS_DENIED = 0x10_0000, 258, 5
+KILL_ON_JOB_CLOSE = 0x2000
+SYNCHRONIZE, WAIT_TIMEOUT, ACCESS_DENIED = 0x10_0000, 258, 5
 
 KERNEL = ctypes.WinDLL("kernel32", use_last_error=True)
 HANDLE, DWORD = wintypes.HANDLE, wintypes.DWORD
@@ -27,8 +27,11 @@ KERNEL.TerminateJobObject.argtypes = HANDLE, wintypes.UINT
 KERNEL.SetInformationJobObject.argtypes = HANDLE, ctypes.c_int, ctypes.c_void_p, DWORD
 KERNEL.QueryInformationJobObject.argtypes = (*KERNEL.SetInformationJobObject.argtypes, ctypes.c_void_p)
 
-to_words = ctypes.WinDLL("shell32").CommandLineToArgvW
-to_words.argtypes, to_words.restype = (wintypes.LPCWSTR, ctypes.c_void_p), ctypes.POINTER(wintypes.LPWSTR)
+command_line_to_argv = ctypes.WinDLL("shell32").CommandLineToArgvW
+command_line_to_argv.argtypes, command_line_to_argv.restype = (
+    (wintypes.LPCWSTR, ctypes.c_void_p),
+    ctypes.POINTER(wintypes.LPWSTR),
+)
 
 
 class Limits(ctypes.Structure):
@@ -50,12 +53,12 @@ class Accounting(ctypes.Structure):
 
 
 class ProcessGroup:
-    """See there."""
+    """A job object, which Windows terminates when this process exits."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._id = process.pid
         self._job = KERNEL.CreateJobObjectW(None, None)
-        limits = Limits(flags=ENDS_WITH_ITS_HANDLE)
+        limits = Limits(flags=KILL_ON_JOB_CLOSE)
         KERNEL.SetInformationJobObject(self._job, LIMITS, ctypes.byref(limits), ctypes.sizeof(limits))
         KERNEL.AssignProcessToJobObject(self._job, int(process._handle))  # type: ignore[attr-defined]
 
@@ -64,26 +67,26 @@ class ProcessGroup:
             self.kill()
 
     def kill(self) -> bool:
-        found = Accounting()
+        accounting = Accounting()
         KERNEL.QueryInformationJobObject(
-            self._job, ACCOUNTING, ctypes.byref(found), ctypes.sizeof(found), None
+            self._job, ACCOUNTING, ctypes.byref(accounting), ctypes.sizeof(accounting), None
         )
         KERNEL.TerminateJobObject(self._job, 1)
-        return bool(found.running)
+        return bool(accounting.running)
 
 
 def is_running(process_id: int) -> bool:
-    process = KERNEL.OpenProcess(MAY_WAIT, False, process_id)
+    process = KERNEL.OpenProcess(SYNCHRONIZE, False, process_id)
     if process is None:
         return ctypes.get_last_error() == ACCESS_DENIED
     try:
-        return bool(KERNEL.WaitForSingleObject(process, 0) == NOT_YET)
+        return bool(KERNEL.WaitForSingleObject(process, 0) == WAIT_TIMEOUT)
     finally:
         KERNEL.CloseHandle(process)
 
 
 def words_of(line: str) -> list[str]:
-    """Without any, Windows would name this program."""
+    """Split a command line by the rules of Windows. An empty line has no words; Windows would return this program."""
     count = ctypes.c_int()
-    words = to_words(line, ctypes.byref(count))
+    words = command_line_to_argv(line, ctypes.byref(count))
     return [word or "" for word in words[: count.value]] if line.strip() else []

@@ -1,4 +1,4 @@
-"""`select.poll` for sockets, made of WSAPoll."""
+"""A replacement for `select.poll`, for sockets only, built on WSAPoll."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ assert sys.platform == "win32"
 
 POLLERR, POLLHUP, POLLOUT, POLLIN = 0x1, 0x2, 0x10, 0x300
 SLICE_MS = 100
-"""So long a signal may wait: the call itself hears of none."""
+"""The longest that a signal can be delayed, because signals do not interrupt WSAPoll."""
 
 wsa_poll = ctypes.WinDLL("ws2_32").WSAPoll
 
@@ -20,18 +20,20 @@ class PollFd(ctypes.Structure):
     _fields_ = [("fd", ctypes.c_size_t), ("events", ctypes.c_short), ("happened", ctypes.c_short)]
 
 
-class poll:  # its name elsewhere
-    """What is used here of a `select.poll`."""
+class poll:  # Named like select.poll.
+    """The subset of `select.poll` that pykbroker uses."""
 
     def __init__(self) -> None:
-        self._wanted: dict[int, int] = {}
+        self._registered: dict[int, int] = {}
 
     def register(self, fd: int, events: int) -> None:
-        self._wanted[fd] = events
+        self._registered[fd] = events
 
     def poll(self, timeout_ms: float | None = None) -> list[tuple[int, int]]:
-        """(descriptor, events) of those that are ready. Raises: OSError."""
-        sockets = (PollFd * len(self._wanted))(*[PollFd(fd, events) for fd, events in self._wanted.items()])
+        """Return the descriptor and the events of each ready socket."""
+        sockets = (PollFd * len(self._registered))(
+            *[PollFd(fd, events) for fd, events in self._registered.items()]
+        )
         left_ms = float("inf") if timeout_ms is None else timeout_ms
         while True:
             count = wsa_poll(sockets, len(sockets), round(min(left_ms, SLICE_MS)))
@@ -39,4 +41,4 @@ class poll:  # its name elsewhere
                 raise ctypes.WinError(ctypes.GetLastError())
             left_ms -= SLICE_MS
             if count or left_ms <= 0:
-                return [(each.fd, each.happened) for each in sockets if each.happened]
+                return [(each.fd, each.revents) for each in sockets if each.revents]

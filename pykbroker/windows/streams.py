@@ -1,7 +1,7 @@
-"""The standard streams. Nobody can ask a pipe or a console of Windows whether it would wait, so a thread reads and writes.
+"""The standard streams on Windows. Pipes and consoles cannot be polled there, so threads do the reading and writing.
 
-Consoles have any letter. What goes through a pipe or into a file is in the console's code page, as with other programs,
-unless PYTHONIOENCODING or PYTHONUTF8 says otherwise.
+A console accepts all of Unicode. Pipes and files use the console's code page, as other programs do, unless
+PYTHONIOENCODING or PYTHONUTF8 is set.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ from threading import Thread
 assert sys.platform == "win32"
 
 STDERR = 2
-PIPE = 3  # of GetFileType
-LONGEST_LINE = 1 << 20  # bytes; whatever is longer is taken as it comes
-LOOK_S = 0.5
-PATIENCE_S = 0.05
-"""So long the first line waits whose reader does not read. A console does not while somebody selects text in it."""
+PIPE = 3  # A result of GetFileType.
+MAX_LINE_BYTES = 1 << 20  # Longer lines are returned in pieces.
+POLL_INTERVAL_S = 0.5
+WRITE_TIMEOUT_S = 0.05
+"""How long a write waits for a stalled reader. A console stalls while the user selects text in it."""
 
 CONTROLS = bytes({*range(32), 127} - {*b"\t\n\r\f\x1b"})
-"""What no text has."""
+"""Control characters that do not occur in text."""
 
 FILE_PIPE_LOCAL_INFORMATION, CLOSING = 24, 4
 
 
-class Apart:
-    """Does one thing after the other in a thread that does not keep the process from ending."""
+class WorkerThread:
+    """A daemon thread that runs jobs one at a time."""
 
     def __init__(self) -> None:
         self._jobs: SimpleQueue[tuple[Future[bytes], Callable[[], bytes]]] = SimpleQueue()
         Thread(target=self._run, daemon=True).start()
 
-    def do(self, work: Callable[[], bytes]) -> Future[bytes]:
+    def submit(self, work: Callable[[], bytes]) -> Future[bytes]:
         result: Future[bytes] = Future()
         self._jobs.put((result, work))
         return result
@@ -55,30 +55,30 @@ class Apart:
 
 
 class Writer:
-    """Of one descriptor."""
+    """A writer for one descriptor that blocks for at most WRITE_TIMEOUT_S."""
 
     def __init__(self, fd: int) -> None:
         self._file = open(fd, "wb", buffering=0, closefd=False)  # noqa: SIM115 - it stays open
-        self._apart = Apart()
-        self._under_way: Future[bytes] | None = None
+        self._worker = WorkerThread()
+        self._pending: Future[bytes] | None = None
         atexit.register(self._finish)
 
     def write(self, data: bytes) -> bool:
-        if self._under_way is not None and not self._under_way.done():
+        if self._pending is not None and not self._pending.done():
             return False
-        self._under_way = self._apart.do(lambda: self._write_all(data))
+        self._pending = self._worker.submit(lambda: self._write_all(data))
         try:
-            return not self._under_way.result(PATIENCE_S)
+            return not self._pending.result(WRITE_TIMEOUT_S)
         except TimeoutError:
-            return True  # as soon as somebody reads
+            return True  # The thread finishes the write when the reader resumes.
         except OSError:
             return False
 
     def _finish(self) -> None:
-        """The last line may tell why the process ends."""
-        if self._under_way is not None:
+        """Wait briefly for the last write, which may explain why the process exits."""
+        if self._pending is not None:
             with suppress(OSError, TimeoutError):
-                self._under_way.result(LOOK_S)
+                self._pending.result(POLL_INTERVAL_S)
 
     def _write_all(self, data: bytes) -> bytes:
         while data:
@@ -90,20 +90,20 @@ writers: dict[int, Writer] = {}
 
 
 def write_now(fd: int, data: bytes) -> bool:
-    """False if it cannot be written, or something else still waits for its reader."""
+    """Write without blocking. Return False if the write fails or an earlier one is still waiting for the reader."""
     if fd not in writers:
         writers[fd] = Writer(fd)
     return writers[fd].write(data)
 
 
 def code_page() -> str:
-    """Of the console; without one, that of the system."""
+    """Return the console's code page, or the system's if there is no console."""
     number = ctypes.windll.kernel32.GetConsoleOutputCP()
     return f"cp{number}" if number else "oem"
 
 
 def speak_code_page() -> None:
-    """The standard streams that are no console."""
+    """Switch the standard streams that are not a console to the console's code page."""
     if "PYTHONIOENCODING" in os.environ or sys.flags.utf8_mode:
         return
     for stream in (sys.stdin, sys.stdout, sys.stderr):
@@ -111,8 +111,8 @@ def speak_code_page() -> None:
             stream.reconfigure(encoding=code_page())
 
 
-def in_utf8(line: bytes) -> bytes:
-    """Text of another program. What is no text stays as it is: a record may hold any bytes."""
+def to_utf8(line: bytes) -> bytes:
+    """Convert a line from another program to UTF-8. Binary data is left unchanged, because a record can hold any bytes."""
     try:
         line.decode()
     except UnicodeDecodeError:
@@ -122,28 +122,28 @@ def in_utf8(line: bytes) -> bytes:
 
 
 def reading_meanwhile(meanwhile: Callable[[], None]) -> Callable[[int], bytes]:
-    apart, file = Apart(), open(sys.stdin.fileno(), "rb", buffering=0, closefd=False)  # noqa: SIM115
-    held = b""  # of a line whose end has not come
+    worker, file = WorkerThread(), open(sys.stdin.fileno(), "rb", buffering=0, closefd=False)  # noqa: SIM115
+    partial = b""  # The start of an incomplete line.
 
-    def read_some(most: int) -> bytes:
-        piece = apart.do(lambda: file.read(most) or b"")
+    def read_some(max_bytes: int) -> bytes:
+        piece = worker.submit(lambda: file.read(max_bytes) or b"")
         while True:
             try:
-                return piece.result(LOOK_S)
+                return piece.result(POLL_INTERVAL_S)
             except TimeoutError:
                 meanwhile()
 
-    def read_lines(most: int) -> bytes:
-        nonlocal held
+    def read_lines(max_bytes: int) -> bytes:
+        nonlocal partial
         while True:
-            piece = read_some(most)
-            held += piece
-            end = held.rfind(b"\n") + 1
-            if not piece or len(held) > LONGEST_LINE:
-                end = len(held)
+            piece = read_some(max_bytes)
+            partial += piece
+            end = partial.rfind(b"\n") + 1
+            if not piece or len(partial) > MAX_LINE_BYTES:
+                end = len(partial)
             if end or not piece:
-                lines, held = held[:end], held[end:]
-                return b"\n".join(map(in_utf8, lines.split(b"\n")))
+                lines, partial = partial[:end], partial[end:]
+                return b"\n".join(map(to_utf8, lines.split(b"\n")))
 
     is_pipe = ctypes.windll.kernel32.GetFileType(ctypes.c_void_p(msvcrt.get_osfhandle(file.fileno()))) == PIPE
     return read_lines if is_pipe else read_some
@@ -156,12 +156,12 @@ async def typed() -> bytes:
 
 
 def inherited(number: int) -> int:
-    """Raises: OSError."""
+    """Return a descriptor for a standard stream or an inherited handle, or raise OSError."""
     return number if number <= STDERR else msvcrt.open_osfhandle(number, os.O_WRONLY)
 
 
 def has_reader(fd: int) -> bool:
-    """Whether the other end of a pipe is open; True for all else."""
+    """Return whether the read end of a pipe is open. Return True for anything but a pipe."""
     state, status = (ctypes.c_ulong * 10)(), (ctypes.c_size_t * 2)()
     failed = ctypes.windll.ntdll.NtQueryInformationFile(
         ctypes.c_void_p(msvcrt.get_osfhandle(fd)),

@@ -315,11 +315,11 @@ def test_mistakes(run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.
     Path("empty").mkdir()
     mistakes = {
         "import typo.jsonl --dry-run": "typo.jsonl, line 3: this is not a record; expected an object such as",
-        "import half.jsonl --dry-run": "half.jsonl, line 2: a text has no end",
+        "import half.jsonl --dry-run": "half.jsonl, line 2: unterminated string",
         "import unknown.jsonl": "unknown field 'kye'; the fields of a record are headers, key,",
         "import object.jsonl": "write nested JSON as a string",
         "import array.jsonl": "array.jsonl, line 1 is longer than 200 bytes",
-        "import time.jsonl": "timestamp '2026': no time; give one such as",
+        "import time.jsonl": "timestamp '2026': not a time; give one such as",
         "import five.jsonl": "`pykbroker topic alter orders --partitions 5` adds some, --by-key needs none",
         "import packed.jsonl": "`gunzip -c packed.jsonl | pykbroker import - --topic orders` reads it",
         "import table.parquet": "pip install 'pyarrow>=18'` brings it",

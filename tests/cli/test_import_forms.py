@@ -125,19 +125,19 @@ def test_the_timestamps_of_an_export_are_what_they_are(made: Any) -> None:
         ("id,name\n42,a\n", "line 1: this is CSV, but no field is called `value`"),
         ("key,value\n42,\n", "line 2: its value is empty, which may be an empty text"),
         ("key,value\n42,a,b\n", "line 2: it has 3 fields, and the first line has 2 names"),
-        ("key,value\n42,a\n43,\xff\n", "line 3: it is not in UTF-8; save the file so"),
+        ("key,value\n42,a\n43,\xff\n", "line 3: invalid UTF-8; save the file as UTF-8"),
         ("value,time\na,b\n", "line 2: unknown field 'time'"),
         ("a book\n", "line 1: this is text; give lines such as"),
         ('{"value": 42}', 'value is the number 42; write "42" for the text, or'),
         ('{"key": 42, "value": "a"}', "key is the number 42"),
         ('{"value": {"id": 1}}', "write nested JSON as a string"),
         ('{"id": 1}', "`pykbroker produce` makes a record of each line"),
-        ('{"value": "a", "timestamp": "01/02/2026"}', "it may be 2026-02-01 or 2026-01-02"),
+        ('{"value": "a", "timestamp": "01/02/2026"}', "it could mean 2026-02-01 or 2026-01-02"),
         ('{"value": "a", "payload": "b"}', "it has value twice"),
         ('{"value": "a", "headers": ["a"]}', "its headers are no list"),
-        ('[{"value": "a"}', "it ends before the JSON does: a ] is missing"),
+        ('[{"value": "a"}', "the JSON is incomplete: a ] is missing"),
         ('[\n{"value": "a"},\n{"value": a"}]', "line 3: 'a"),
-        ("{'value': 'a'}", "line 1: JSON has texts in double quotes"),
+        ("{'value': 'a'}", "line 1: JSON strings need double quotes"),
         ("PK\x03\x04", "it is a ZIP file or a workbook"),
         ("Obj\x01", "it is Avro"),
         ("BZh9", "it is compressed; `bzip2 -dc "),
@@ -161,7 +161,7 @@ def test_an_input_of_which_a_part_was_read(tmp_path: Path) -> None:
 def test_a_mistake_near_the_end_is_told_before_anything_is_written(made: Any) -> None:
     lines = b'{"value": "a"}\n' * 2000
     told, records = made(lines + b'{"value": "a", "timestamp": "01/02/2026"}\n')
-    assert "line 2001: timestamp '01/02/2026': it may be 2026-02-01 or 2026-01-02" in told
+    assert "line 2001: timestamp '01/02/2026': it could mean 2026-02-01 or 2026-01-02" in told
     assert records == []
 
 

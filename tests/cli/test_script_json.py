@@ -27,7 +27,7 @@ def test_any_encoding(tmp_path: Path, encoding: str) -> None:
 @pytest.mark.parametrize(
     ("text", "line", "cause"),
     [
-        (f'{{"partitions": [\n{json.dumps(ROW)},\n]}}', 2, "a comma stands before ]"),
+        (f'{{"partitions": [\n{json.dumps(ROW)},\n]}}', 2, "trailing comma before ]"),
         (
             f'{{"partitions": [\n{json.dumps(ROW)},\n{{"topic": "a", "partition": 1}}]}}',
             3,

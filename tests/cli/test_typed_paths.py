@@ -22,4 +22,4 @@ def test_the_home_is_no_folder_of_that_name(
     assert sorted(each.name for each in (tmp_path / "home").iterdir()) == ["backup", "orders.jsonl"]
     assert not (tmp_path / "~").exists()
     done = run("export", "orders", "--to=$NOBODY_HAS_SET_IT/orders.jsonl")
-    assert (done.code, "write the whole path" in done.err) == (2, True)
+    assert (done.code, "write the full path" in done.err) == (2, True)

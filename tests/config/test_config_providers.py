@@ -81,5 +81,5 @@ def test_paths_may_stand_elsewhere(tmp_path: Path) -> None:
 
 
 def test_a_path_that_no_provider_fills_makes_no_folder() -> None:
-    with pytest.raises(ConfigError, match="nobody has put a value in the place of"):
+    with pytest.raises(ConfigError, match="could not be expanded"):
         load(environ={}, sets=["log.dirs=${env:DATA}/a"])

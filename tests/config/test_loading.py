@@ -396,7 +396,7 @@ def test_paths_lists_and_names_as_people_write_them(tmp_path: Path, monkeypatch:
     assert loaded.config.raw("super.users") == "User:a"
     assert load(sets=["log.dirs=~/kafka"]).paths.log_dirs == ("/home/a/kafka",)
     assert load(options=Options(data_dir="~/data")).paths.store_dir == "/home/a/data/zk"
-    assert "write the whole path" in refused("log.dirs=$NOBODY_HAS_SET_IT/kafka").fix
+    assert "write the full path" in refused("log.dirs=$NOBODY_HAS_SET_IT/kafka").fix
 
 
 def test_quotes_of_an_env_file_are_taken_away() -> None:

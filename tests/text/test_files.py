@@ -22,7 +22,7 @@ def test_encodings_and_line_ends(tmp_path: Path, encoding: str, end: str) -> Non
     assert read_text(str(file), "--config") == "user alice\nGröße = 7\n"
 
 
-def test_the_end_of_a_file_of_dos(tmp_path: Path) -> None:
+def test_dos_eof_marker_is_removed(tmp_path: Path) -> None:
     file = tmp_path / "a"
     file.write_bytes(b"a=1\r\n\x1a")
     assert read_text(str(file), "--config") == "a=1\n"
@@ -37,19 +37,19 @@ def test_the_end_of_a_file_of_dos(tmp_path: Path) -> None:
         (b"one line\r\n" + "another one\r\n".encode("utf-16-le"), "a part of it is in UTF-16"),
     ],
 )
-def test_what_is_refused(tmp_path: Path, data: bytes, said: str) -> None:
+def test_unreadable_text_is_rejected(tmp_path: Path, data: bytes, said: str) -> None:
     file = tmp_path / "a"
     file.write_bytes(data)
     with pytest.raises(StartError, match=f"--config {file}: {said}"):
         read_text(str(file), "--config")
 
 
-def test_no_file(tmp_path: Path) -> None:
+def test_missing_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"--config .*a: No such file or directory"):
         read_text(str(tmp_path / "a"), "--config")
 
 
-def test_a_pipe(tmp_path: Path) -> None:
+def test_pipe_is_read(tmp_path: Path) -> None:
     reading, writing = os.pipe()
     writer = threading.Thread(target=lambda: (os.write(writing, b"a=1\n"), os.close(writing)))
     writer.start()
@@ -58,12 +58,12 @@ def test_a_pipe(tmp_path: Path) -> None:
     os.close(reading)
 
 
-def test_a_password(tmp_path: Path) -> None:
+def test_password_is_read_from_the_first_line(tmp_path: Path) -> None:
     file = tmp_path / "a"
     file.write_bytes(b"\xef\xbb\xbfsecret 42\r\nanother line")
     assert first_line(str(file), "--password-file") == "secret 42"
     file.write_bytes(b"secret \r\n")
-    with pytest.raises(StartError, match="begins or ends with a blank"):
+    with pytest.raises(StartError, match="begins or ends with a space"):
         first_line(str(file), "--password-file")
     file.write_bytes(b"\r\nsecret")
     with pytest.raises(StartError, match="its first line is empty"):
@@ -81,5 +81,5 @@ def test_a_password_from_a_pipe_that_stays_open() -> None:
 def test_json_names_file_line_and_cause(tmp_path: Path) -> None:
     file = tmp_path / "a.json"
     file.write_text('{"a": [\n1,\n]}')
-    with pytest.raises(StartError, match=r"--plan .*a.json, line 2: a comma stands before \]; remove it"):
+    with pytest.raises(StartError, match=r"--plan .*a.json, line 2: trailing comma before \]; remove it"):
         read_json(str(file), "--plan")

@@ -30,11 +30,11 @@ NOT_SERVED = {
     r"\p{javaWhitespace}+": r"\p{javaWhitespace}",
     r"\p{javaJavaIdentifierStart}+": r"\p{javaJavaIdentifierStart}",
     "[a&&&b]+": "&&&",
-    r"(a)\2": r"\2 has no group before it",
-    r"\1(a)": r"\1 has no group before it",
-    r"(a\1)": r"\1 has no group before it",
-    "a{2}{3}": "{ repeats a repetition",
-    "a*{2}": "{ repeats a repetition",
+    r"(a)\2": r"\2 does not refer to an earlier group",
+    r"\1(a)": r"\1 does not refer to an earlier group",
+    r"(a\1)": r"\1 does not refer to an earlier group",
+    "a{2}{3}": "{ follows another quantifier",
+    "a*{2}": "{ follows another quantifier",
 }
 """What Java takes and is refused here, and how that is named."""
 
@@ -62,7 +62,7 @@ ALL = list(cases())
 
 
 @pytest.mark.parametrize("case", ALL, ids=lambda case: f"{case.pattern}-{case.text}")
-def test_it_means_what_java_means(case: Case) -> None:
+def test_patterns_match_as_in_java(case: Case) -> None:
     if case.pattern in NOT_SERVED or case.answer == "refused":
         if case.replacement == "x":
             with pytest.raises(ValueError, match=re.escape(NOT_SERVED.get(case.pattern, "")) or "."):
@@ -81,7 +81,7 @@ def test_it_means_what_java_means(case: Case) -> None:
     [each for each in ALL if each.replacement != "x"],
     ids=lambda case: case.pattern + case.replacement,
 )
-def test_a_rule_puts_in_what_java_does(case: Case) -> None:
+def test_replacements_match_java(case: Case) -> None:
     rule = f"RULE:{case.pattern}/{case.replacement.replace('/', chr(92) + '/')}/"
     if case.replacement == "$3" and "(c)" not in case.pattern:  # Kafka has a rule of its own for that
         assert parse_rules(rule)(case.text) == "$3"
@@ -93,7 +93,7 @@ def test_a_rule_puts_in_what_java_does(case: Case) -> None:
         assert ("does not fit" if name is None else f"fits {name}") == case.answer
 
 
-def test_a_look_back_of_any_length_is_for_strangers_texts_only() -> None:
+def test_variable_length_lookbehind_needs_the_bounded_matcher() -> None:
     with pytest.raises(ValueError, match="look-behind"):
         compiled("(?<=a+)b")
 
@@ -108,18 +108,18 @@ def test_a_look_back_of_any_length_is_for_strangers_texts_only() -> None:
         ("(?:(?:){2000000000}){2000000000}", "a"),
     ],
 )
-def test_no_text_takes_long(pattern: str, text: str) -> None:
+def test_matching_work_is_bounded(pattern: str, text: str) -> None:
     """With `re` each of these outlives whoever waits for it."""
     with suppress(TooLong):
         assert BoundedPattern(parse(pattern)).replaced(text, lambda _text, _found: "") is None
 
 
-def test_what_a_group_has_found_makes_it_long_and_still_it_ends() -> None:
+def test_backreferences_stop_at_the_step_limit() -> None:
     with pytest.raises(TooLong):
         BoundedPattern(parse(r"(a*)(a*)(a*)(a*)\1\2\3\4b")).replaced("a" * 200, lambda _text, _found: "")
 
 
-def test_an_expression_that_repeats_too_much_is_refused() -> None:
+def test_too_many_repetitions_are_rejected() -> None:
     with pytest.raises(ValueError, match="too long"):
         BoundedPattern(parse("((a{100}){100}){100}"))
     with pytest.raises(ValueError, match="nested too deeply"):

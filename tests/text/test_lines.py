@@ -27,7 +27,7 @@ def lines_of(data: bytes, piece: int = 1 << 20) -> list[bytes]:
 @pytest.mark.parametrize("piece", [1, 2, 3, 7, 1000])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-def test_text(encoding: str, end: str, piece: int) -> None:
+def test_text_is_converted_to_utf8(encoding: str, end: str, piece: int) -> None:
     data = f"a book{end}{end}für 5 €{end}a pen".encode(encoding)
     assert lines_of(data, piece) == [b"a book", b"", "für 5 €".encode(), b"a pen"]
     assert lines_of(data + end.encode(encoding.removesuffix("-sig") if "8" in encoding else f"{encoding}-le"), piece) == [
@@ -36,7 +36,7 @@ def test_text(encoding: str, end: str, piece: int) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_utf_16_without_a_mark(encoding: str) -> None:
+def test_utf16_is_detected_without_a_bom(encoding: str) -> None:
     assert lines_of("a book\r\na pen\r\n".encode(encoding)) == [b"a book", b"a pen"]
 
 
@@ -53,32 +53,32 @@ def test_utf_16_without_a_mark(encoding: str) -> None:
         b"a\xef\xbb\xbf",
     ],
 )
-def test_other_bytes_stay(data: bytes) -> None:
+def test_binary_input_is_unchanged(data: bytes) -> None:
     assert lines_of(data) == [data]
     assert lines_of(data + b"\n" + data + b"\n") == [data, data]
 
 
-def test_files_with_a_mark_put_together() -> None:
+def test_concatenated_files_lose_each_bom() -> None:
     assert lines_of("a\n".encode("utf-8-sig") + "b\n".encode("utf-8-sig")) == [b"a", b"b"]
 
 
-def test_a_typed_line_is_there_at_once() -> None:
+def test_typed_line_is_returned_immediately() -> None:
     lines = InputLines(read_in(b"a\nb\n", 2))
     assert lines.more() == [b"a"]
     assert not lines.is_at_end
     assert lines.more() == [b"b"]
 
 
-def test_no_line_fills_memory() -> None:
+def test_line_length_is_limited() -> None:
     lines = InputLines(lambda most: b"a" * most, longest=1 << 20)
     with pytest.raises(ValueError, match="line 1 is longer than 1048576 bytes"):  # noqa: PT012
         while True:
             lines.more()
 
 
-def test_utf_16_that_ends_as_something_else() -> None:
+def test_utf16_followed_by_another_encoding_is_rejected() -> None:
     lines = InputLines(read_in("a\n".encode("utf-16") + b"abc", 6))
     assert lines.more() == [b"a"]
-    with pytest.raises(ValueError, match="line 2: the input begins in UTF-16 and does not go on so"):  # noqa: PT012
+    with pytest.raises(ValueError, match="line 2: the input starts in UTF-16 but does not continue in it"):  # noqa: PT012
         while not lines.is_at_end:
             lines.more()

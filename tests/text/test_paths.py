@@ -12,13 +12,13 @@ from pykbroker.text.paths import HAS_DRIVES, check_windows_path, is_within, path
 @pytest.mark.parametrize(
     "text", ["~/kafka", "$HOME/kafka", "${HOME}/kafka", '"~/kafka"', "file:///home/a/kafka"]
 )
-def test_the_home(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+def test_home_directory_is_expanded(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("HOME", "/home/a")
     monkeypatch.setenv("USERPROFILE", "/home/a")
     assert path_of(text) == "/home/a/kafka"
 
 
-def test_what_is_there_is_meant(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_existing_literal_path_wins(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "~").mkdir()
     assert path_of("~") == "~"
@@ -26,26 +26,26 @@ def test_what_is_there_is_meant(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
 
 
 @pytest.mark.parametrize("text", ["$NOBODY_HAS_SET_IT/kafka", "~nobody-is-called-so/kafka", "%NOBODY%/kafka"])
-def test_nobody_knows(text: str) -> None:
+def test_unexpanded_variable_is_rejected(text: str) -> None:
     if HAS_DRIVES and text[0] == "~":
         pytest.skip("Windows has such a folder for each name")
-    with pytest.raises(ValueError, match="write the whole path"):
+    with pytest.raises(ValueError, match="write the full path"):
         path_of(text)
 
 
-def test_a_quote_that_nobody_ends() -> None:
-    with pytest.raises(ValueError, match="a quote begins or ends it"):
+def test_unmatched_quote_is_rejected() -> None:
+    with pytest.raises(ValueError, match="it begins or ends with a quote"):
         path_of("'/data")
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("C:\\kafka\\logs", "this is a path of Windows; in WSL it is /mnt/c/kafka/logs"),
-        ("d:/kafka", "this is a path of Windows; in WSL it is /mnt/d/kafka"),
+        ("C:\\kafka\\logs", "this is a Windows path; in WSL it is /mnt/c/kafka/logs"),
+        ("d:/kafka", "this is a Windows path; in WSL it is /mnt/d/kafka"),
     ],
 )
-def test_a_path_of_windows(text: str, said: str) -> None:
+def test_windows_path_is_rejected_elsewhere(text: str, said: str) -> None:
     if HAS_DRIVES:
         assert path_of(text) == path_of(f'"{text}"') == text
         assert path_of("file:///C:/a%20b") == "C:/a b"
@@ -57,7 +57,7 @@ def test_a_path_of_windows(text: str, said: str) -> None:
 @pytest.mark.parametrize(
     "text", ["C:\\data", "c:/my data", "\\\\server\\share\\kafka", "\\data\\kafka", "data", "..\\data"]
 )
-def test_what_windows_takes_as_it_is_meant(text: str) -> None:
+def test_unambiguous_windows_paths_are_accepted(text: str) -> None:
     check_windows_path(text)
 
 
@@ -65,18 +65,18 @@ def test_what_windows_takes_as_it_is_meant(text: str) -> None:
     ("text", "said"),
     [
         ('C:\\my data" --port 9092', "leave out the backslash"),  # --data-dir "C:\my data\" --port 9092
-        ("C:datakafka", "a backslash is written twice"),  # C:\data\kafka in a .properties file
-        ("C:\tmpkafka-logs", "a backslash is written twice"),
-        ("\\serversharekafka", "a backslash is written twice"),
-        ("C:", "as C:/data"),
+        ("C:datakafka", "write each backslash twice"),  # C:\data\kafka in a .properties file
+        ("C:\tmpkafka-logs", "write each backslash twice"),
+        ("\\serversharekafka", "write each backslash twice"),
+        ("C:", "as in C:/data"),
     ],
 )
-def test_what_windows_would_take_otherwise(text: str, said: str) -> None:
+def test_misleading_windows_paths_are_rejected(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         check_windows_path(text)
 
 
-def test_within_a_folder() -> None:
+def test_is_within() -> None:
     assert is_within("/data/a", "/data")
     assert is_within("/data", "/data")
     assert is_within("/data", "/")

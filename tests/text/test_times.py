@@ -31,7 +31,7 @@ FEBRUARY_MS = 1_769_940_000_000  # 2026-02-01 10:00 UTC
         '"2026-02-01T10:00"',
     ],
 )
-def test_one_time(text: str) -> None:
+def test_formats_of_the_same_time(text: str) -> None:
     assert time_of(text, NOW_MS, UTC) == FEBRUARY_MS
 
 
@@ -46,33 +46,33 @@ def test_one_time(text: str) -> None:
         ("7d ago", 604_800),
     ],
 )
-def test_times_ago(text: str, before_s: int) -> None:
+def test_relative_times(text: str, before_s: int) -> None:
     assert time_of(text, NOW_MS) == NOW_MS - before_s * 1000
 
 
-def test_a_day_first() -> None:
+def test_date_with_the_day_first() -> None:
     assert (
         time_of("13/02/2026", NOW_MS, UTC)
         == time_of("02/13/2026", NOW_MS, UTC)
         == time_of("2026-02-13", NOW_MS, UTC)
     )
-    with pytest.raises(ValueError, match="it may be 2026-02-01 or 2026-01-02; write the one that is meant"):
+    with pytest.raises(ValueError, match="it could mean 2026-02-01 or 2026-01-02; write one of these"):
         time_of("01/02/2026 10:00", NOW_MS)
 
 
 @pytest.mark.parametrize(
     "text", ["", "42", "soon", "2026-13-01", "1 month ago", "99999999999999999999", "10:00"]
 )
-def test_no_times(text: str) -> None:
-    with pytest.raises(ValueError, match="no time; give one such as"):
+def test_invalid_times_are_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="not a time; give one such as"):
         time_of(text, NOW_MS)
 
 
-def test_numbers_that_may_be_something_else() -> None:
+def test_numbers_outside_the_timestamp_range() -> None:
     assert [ms_of(number) for number in (0, 42, 20_260_201, 10**11, 10**14)] == [None] * 5
     assert ms_of(1_769_940_000.25) == FEBRUARY_MS + 250
 
 
-def test_minutes_or_months() -> None:
-    with pytest.raises(ValueError, match="it may be 5 minutes or months; write 5min, or a date"):
+def test_upper_case_m_is_ambiguous() -> None:
+    with pytest.raises(ValueError, match="it could mean 5 minutes or months; write 5min, or a date"):
         time_of("5M ago", NOW_MS)

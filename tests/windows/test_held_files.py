@@ -38,7 +38,7 @@ def action(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[], objec
 def held(path: Path) -> Iterator[FileLock]:
     """By somebody who lets nobody else at it."""
     fd = system.KERNEL.CreateFileW(str(path), system.READ, NOT_SHARED, None, system.OPEN_EXISTING, 0, None)
-    assert fd not in (None, system.NO_HANDLE)
+    assert fd not in (None, system.INVALID_HANDLE)
     holder = system.Lock(fd)
     try:
         yield holder
@@ -108,7 +108,7 @@ def test_windows_refuses_access_to_a_name_whose_file_is_held(
     def refuse(*_: object) -> None:
         raise OSError(0, "Access is denied", None, 5)
 
-    monkeypatch.setattr(system, "_inform", refuse)
+    monkeypatch.setattr(system, "_set_information", refuse)
     files = DiskFiles()
     for name in "new", "held":
         files.open(str(tmp_path / name), create=True).close()
