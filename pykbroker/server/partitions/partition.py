@@ -67,7 +67,8 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "settings", "flush_messages", "sends_throttled", "fetches_throttled", "min_isr", "has_few", "_logged_isr",
+        "settings", "flush_messages", "sends_throttled", "fetches_throttled",
+        "min_isr", "has_few", "_logged_isr",
         "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "rules", "_rejected_batches",
     )  # fmt: skip
 

@@ -1,7 +1,7 @@
 """The replicas that this broker hosts, and the execution of the controller's commands.
 
 `apply_commands` opens the logs of new replicas, passes on leaders, ISRs and configurations, and closes or deletes the
-replicas that it is told to stop. It rejects the commands of a former controller, and never deletes a log because it is
+replicas that have to stop. It rejects the commands of a former controller, and never deletes a log because it is
 missing from some metadata. It is synchronous and raises no disk error. A log that cannot be opened is recorded as
 failed, and every use of it gets KAFKA_STORAGE_ERROR until `retry_failed` opens it.
 
