@@ -1,4 +1,4 @@
-"""How a program that serves tells that it is ready: a line for people, and an address for who has started it."""
+"""Announces that a server is ready: with a line on standard output, and with its address on --ready-fd."""
 
 from __future__ import annotations
 
@@ -14,27 +14,28 @@ logger = get_logger(__name__)
 
 STDERR = 2
 
-# How long a busy worker thread may keep the loop from running Python. A request that came beside one took 7 to 12 ms in the
-# median with Python's 5 ms, 0.8 ms with this (two shared cores); where no thread works it costs nothing.
+# How long a busy worker thread may hold the GIL while the event loop waits. Next to such a thread, the median request
+# took 7 to 12 ms with Python's default of 5 ms, and 0.8 ms with this value (two shared cores). It costs nothing
+# otherwise.
 SWITCH_INTERVAL_S = 0.0005
 
 
 def reached_at(host: str, port: int) -> str:
-    """HOST:PORT where this machine finds what listens on `host`, which may stand for all addresses."""
+    """Return the HOST:PORT at which this machine reaches a listener on `host`, which may be a wildcard address."""
     return f"{bracketed({'': '127.0.0.1', '0.0.0.0': '127.0.0.1', '::': '::1'}.get(host, host))}:{port}"
 
 
 def say(line: str) -> None:
-    """To standard output, where there may be nobody any more, or no room. That is no reason not to serve."""
+    """Print a line to standard output. If that is closed or full, log the line instead and keep serving."""
     if not tell(sys.stdout, line) and sys.stdout is not None:
-        logger.warning("standard output takes nothing; this was to be said there: %s", line)
+        logger.warning("Cannot write this line to standard output: %s", line)
 
 
 def tell_ready(ready_fd: int | None, address: str) -> None:
-    """HOST:PORT to who gave `--ready-fd`. Raises: StartError if it is no descriptor to write to."""
+    """Write the address to --ready-fd and close it. Raise StartError if the descriptor is not open for writing."""
     if ready_fd is None:
         return
-    # A broker that nobody waits for starts without it.
+    # Imported late, to keep it out of a startup without --ready-fd.
     from pykbroker.machine.standard_streams import inherited
 
     try:
@@ -46,6 +47,6 @@ def tell_ready(ready_fd: int | None, address: str) -> None:
                 f"--ready-fd {ready_fd}: {error.strerror}; give a descriptor that is open for writing",
                 ExitCode.USAGE,
             ) from error
-        logger.warning("nobody hears at --ready-fd %d that the broker is ready: %s", ready_fd, error.strerror)
+        logger.warning("Cannot report readiness on --ready-fd %d: %s", ready_fd, error.strerror)
     if ready_fd > STDERR:
         os.close(ready_fd)

@@ -1,8 +1,8 @@
-"""Processes of pykbroker's own that this one starts, listens to and ends.
+"""Starts, monitors and stops child processes that run pykbroker.
 
-A new interpreter spends most of its start on importing what a broker is made of, and this process has imported it already.
-So on Linux the first ones are forked from it: three brokers are ready in two thirds of the time. That is only possible
-before a loop or a thread runs here. Who has to be started again later is a new interpreter.
+A new interpreter spends most of its startup on importing the broker, which this process has already imported. So on
+Linux the first children are forked, and three brokers are ready in two thirds of the time. Forking is possible only
+before this process runs an event loop or a thread, so a child that is restarted later gets a new interpreter.
 """
 
 from __future__ import annotations
@@ -22,27 +22,27 @@ __all__ = ["Child", "Fork", "forking", "spawn"]
 
 
 class Child(Protocol):
-    """stderr: what it writes there."""
+    """A child process and its standard error."""
 
     @property
     def stderr(self) -> trio.abc.ReceiveStream: ...
 
     @property
     def returncode(self) -> int | None:
-        """None while it runs."""
+        """The exit code, or None while the child runs."""
 
     async def ready(self) -> str:
-        """Where it listens, as soon as it says so; empty if it has ended before. To be asked once."""
+        """Wait for the child's address and return it, or "" if the child exits first. Call it only once."""
 
     async def wait(self) -> int:
-        """Until it has ended; its exit code."""
+        """Wait for the child to exit, and return its exit code."""
 
     def terminate(self) -> None:
-        """Asks it to end."""
+        """Request a clean shutdown."""
 
     def kill(self) -> None:
-        """Also where no loop runs."""
+        """Kill the child. This also works outside an event loop."""
 
 
 Fork = Callable[[str, Callable[[int], int], Mapping[str, str]], Child]
-"""fork(name, run, environ): a child that ends with what `run` returns, which is given the descriptor for --ready-fd."""
+"""fork(name, run, environ) starts a child that calls `run` with its --ready-fd descriptor and exits with the result."""

@@ -1,6 +1,6 @@
-"""The only home of time and randomness: everything else gets a Clock as an argument.
+"""The only module that reads the system's time and random source. All other code receives a `Clock` as an argument.
 
-A simulation passes a clock of its own, and then a whole cluster repeats exactly from one seed.
+A simulation passes its own clock, which makes an entire cluster reproducible from one seed.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Time and randomness, as values."""
+    """A source of time and randomness."""
 
     def now_ms(self) -> int:
-        """Wall clock, milliseconds since 1970 UTC: what records and znodes carry."""
+        """Return the wall-clock time in milliseconds since the Unix epoch, as stored in records and znodes."""
 
     def monotonic_ms(self) -> int:
-        """Milliseconds that never go back: what timeouts are measured with."""
+        """Return monotonic milliseconds, for timeouts."""
 
     def work_ns(self) -> int:
-        """Nanoseconds that never go back: how long the loop works for something is measured with these."""
+        """Return monotonic nanoseconds, for measuring how long work on the event loop takes."""
 
     def random_bytes(self, count: int) -> bytes:
-        """`count` unpredictable bytes."""
+        """Return `count` unpredictable bytes."""
 
 
 class SystemClock:
@@ -35,51 +35,57 @@ class SystemClock:
     def monotonic_ms(self) -> int:
         return time.monotonic_ns() // 1_000_000
 
-    work_ns = staticmethod(time.perf_counter_ns)  # it is asked three times a request while there are quotas
+    # No wrapper, because quotas call it three times per request.
+    work_ns = staticmethod(time.perf_counter_ns)
 
     def random_bytes(self, count: int) -> bytes:
         return os.urandom(count)
 
 
 FAR_MS = 10 * 60 * 1000
-"""By so much a clock is wrong, and not only inexact."""
+"""A smaller forward step of the wall clock counts as an ordinary correction."""
 
 
 class ClockJumps:
-    """Whether the wall clock was set forward by far, a short while ago.
+    """Detects that the wall clock was recently set far forward.
 
-    Nobody knows whether it is right now, or was before: a resumed machine may have any time. So what is old only by the new
-    time is kept for an hour, in which somebody may notice.
+    Either the old or the new time may be wrong: a resumed machine can have any time. So data that has expired only by
+    the new time is kept for a grace period, in which an operator can notice the jump.
     """
 
-    KEPT_MS = 60 * 60 * 1000
+    GRACE_PERIOD_MS = 60 * 60 * 1000
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._offset_ms = clock.now_ms() - clock.monotonic_ms()  # as it was believed last
-        self._seen_ms: int | None = None  # when a jump was
+        # Wall clock minus monotonic clock, as last trusted.
+        self._trusted_offset_ms = clock.now_ms() - clock.monotonic_ms()
+        self._detected_ms: int | None = None  # When the jump was detected.
 
     def ahead_ms(self) -> int:
-        """By how much the clock was set forward; 0 if it was not, or counts as right by now."""
+        """Return the size of the jump, or 0 if there was none or its grace period has passed."""
         now_ms = self._clock.monotonic_ms()
         offset_ms = self._clock.now_ms() - now_ms
-        ahead_ms = offset_ms - self._offset_ms
-        if self._seen_ms is None and ahead_ms >= FAR_MS:
-            self._seen_ms = now_ms
-        if ahead_ms >= FAR_MS and self._seen_ms is not None and now_ms - self._seen_ms < self.KEPT_MS:
+        ahead_ms = offset_ms - self._trusted_offset_ms
+        if self._detected_ms is None and ahead_ms >= FAR_MS:
+            self._detected_ms = now_ms
+        if (
+            ahead_ms >= FAR_MS
+            and self._detected_ms is not None
+            and now_ms - self._detected_ms < self.GRACE_PERIOD_MS
+        ):
             return ahead_ms
-        self._offset_ms, self._seen_ms = offset_ms, None
+        self._trusted_offset_ms, self._detected_ms = offset_ms, None
         return 0
 
 
 def random_uuid(clock: Clock) -> bytes:
-    """A random (version 4) UUID as 16 bytes, never one whose text starts with '-' (Kafka's Uuid.randomUuid).
+    """Return a random version 4 UUID as 16 bytes. Kafka counterpart: Uuid.randomUuid.
 
-    Such a text would be taken for an option by command line tools.
+    Its text form never starts with "-", which command-line tools would parse as an option.
     """
     while True:
         raw = bytearray(clock.random_bytes(16))
         raw[6] = raw[6] & 0x0F | 0x40
         raw[8] = raw[8] & 0x3F | 0x80
-        if raw[0] >> 2 != 62:  # 62 is '-' in URL-safe base64
+        if raw[0] >> 2 != 62:  # 62 is "-" in URL-safe Base64.
             return bytes(raw)

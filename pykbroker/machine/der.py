@@ -1,4 +1,4 @@
-"""The little of DER that certificates and Java's key stores need: values, each behind its tag and length."""
+"""A minimal DER parser for certificates and Java key stores. Each value follows its tag and its length."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 
 def elements(data: bytes, at: int, end: int) -> Iterator[tuple[int, int, int]]:
-    """(tag, start, end) of the values that stand there. What is no DER ends in an IndexError or beyond the end."""
+    """Yield (tag, start, end) for each value in a range. Malformed data raises IndexError or yields an end after `end`."""
     while at < end:
         tag, length, at = data[at], data[at + 1], at + 2
         if length & 0x80:
@@ -17,7 +17,7 @@ def elements(data: bytes, at: int, end: int) -> Iterator[tuple[int, int, int]]:
 
 
 def dotted(oid: bytes) -> str:
-    """1.2.840 of the bytes in which DER keeps it."""
+    """Convert a DER object identifier to its dotted form, such as 1.2.840."""
     numbers, number = [], 0
     for byte in oid:
         number = number << 7 | byte & 0x7F

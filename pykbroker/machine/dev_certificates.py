@@ -1,7 +1,7 @@
-"""Certificates for development and tests: a small authority, and what it signs for a broker and a client.
+"""Creates certificates for development and tests: a CA, and certificates that it signs for a broker and a client.
 
-All have EC keys, which are made in no time. The authority is kept with its key, so whoever needs a certificate for another
-name gets it from the same one, and nobody has to be told whom to trust anew.
+All keys are EC keys, which are quick to generate. The CA's key is kept, so certificates for further names come from the
+same CA, and existing trust stores stay valid.
 """
 
 from __future__ import annotations
@@ -19,19 +19,20 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
-# Of the PKCS12 files, since Java takes none without; what protects them is who may read them.
+# Java requires a password for PKCS12 files. Their file permissions are what protects them.
 PASSWORD = "changeit"
-LOCAL = ("localhost", "127.0.0.1", "::1")
-AUTHORITY_DAYS = 3650
-DAYS = 825  # more than that some clients refuse
+LOCAL_NAMES = ("localhost", "127.0.0.1", "::1")
+CA_VALIDITY_DAYS = 3650
+VALIDITY_DAYS = 825  # Some clients reject a longer validity.
 PRIVATE = 0o600
 
 
 @dataclass(frozen=True)
 class DevCertificates:
-    """Paths. Those in PEM with a key have key and certificates in one file; all keys are without a password.
+    """The paths of the generated files.
 
-    ca: whom clients and brokers trust. broker, client: what they show. The others are the same for Java, under `password`.
+    `ca` is the certificate that clients and brokers trust. `broker` and `client` are PEM files with an unencrypted key
+    and its certificate. The `java_` files have the same content as PKCS12, protected by `password`.
     """
 
     ca: str
@@ -44,36 +45,43 @@ class DevCertificates:
 
 
 def make(folder: str, names: Sequence[str] = ()) -> DevCertificates:
-    """Makes them in a folder, for this machine's own names and `names`, host names or addresses. An authority that is
-    there signs them; other files of the same names are replaced. Raises: ImportError without the extra `auth`; OSError.
+    """Create the files in `folder`, valid for localhost and for the host names or addresses in `names`.
+
+    An existing CA in the folder is reused, and the other files are replaced.
+
+    Raises:
+        ImportError: The extra `auth` is not installed.
     """
     from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
 
     os.makedirs(folder, mode=0o700, exist_ok=True)
-    key, authority = _authority(folder)
-    made = DevCertificates(
+    key, authority = _load_or_create_ca(folder)
+    paths = DevCertificates(
         *(
             os.path.join(folder, name)
             for name in ("ca.pem", "broker.pem", "client.pem", "truststore.p12", "broker.p12", "client.p12")
         )
     )
-    locked = BestAvailableEncryption(PASSWORD.encode())
-    for who, pem, java, hosts in (
-        ("broker", made.broker, made.java_broker, dict.fromkeys((*LOCAL, *names))),
-        ("client", made.client, made.java_client, ()),
+    encryption = BestAvailableEncryption(PASSWORD.encode())
+    for name, pem, java, hosts in (
+        ("broker", paths.broker, paths.java_broker, dict.fromkeys((*LOCAL_NAMES, *names))),
+        ("client", paths.client, paths.java_client, ()),
     ):
-        own = _new_key()
-        certificate = _signed(who, own, key, authority, hosts)
-        write_private(pem, _pem(own) + _pem(certificate))
+        subject_key = _new_key()
+        certificate = _issue_certificate(name, subject_key, key, authority, hosts)
+        write_private(pem, _pem(subject_key) + _pem(certificate))
         write_private(
-            java, pkcs12.serialize_key_and_certificates(who.encode(), own, certificate, [authority], locked)
+            java,
+            pkcs12.serialize_key_and_certificates(
+                name.encode(), subject_key, certificate, [authority], encryption
+            ),
         )
     trusted = pkcs12.PKCS12Certificate(authority, b"ca")
-    write_private(made.java_trust, pkcs12.serialize_java_truststore([trusted], locked))
-    return made
+    write_private(paths.java_trust, pkcs12.serialize_java_truststore([trusted], encryption))
+    return paths
 
 
-def _authority(folder: str) -> tuple[EllipticCurvePrivateKey, x509.Certificate]:
+def _load_or_create_ca(folder: str) -> tuple[EllipticCurvePrivateKey, x509.Certificate]:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -81,11 +89,11 @@ def _authority(folder: str) -> tuple[EllipticCurvePrivateKey, x509.Certificate]:
     key_path, path = os.path.join(folder, "ca.key"), os.path.join(folder, "ca.pem")
     if os.path.exists(key_path) and os.path.exists(path):
         with open(key_path, "rb") as key_file, open(path, "rb") as file:
-            found = load_pem_private_key(key_file.read(), None)
-            assert isinstance(found, EllipticCurvePrivateKey), "it is made below"
-            return found, x509.load_pem_x509_certificate(file.read())
+            existing_key = load_pem_private_key(key_file.read(), None)
+            assert isinstance(existing_key, EllipticCurvePrivateKey), "this module creates only EC keys"
+            return existing_key, x509.load_pem_x509_certificate(file.read())
     key = _new_key()
-    authority = _signed("pykbroker development", key, key, None)
+    authority = _issue_certificate("pykbroker development", key, key, None)
     write_private(key_path, _pem(key))
     with open(path, "wb") as file:
         file.write(_pem(authority))
@@ -98,14 +106,14 @@ def _new_key() -> EllipticCurvePrivateKey:
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def _signed(
+def _issue_certificate(
     name: str,
-    own: EllipticCurvePrivateKey,
+    subject_key: EllipticCurvePrivateKey,
     key: EllipticCurvePrivateKey,
     authority: x509.Certificate | None,
     hosts: Iterable[str] = (),
 ) -> x509.Certificate:
-    """A certificate for `own`. authority: whose `key` signs it; None: it is one itself."""
+    """Return a certificate for `subject_key`, signed by `key`. If `authority` is None, it is a self-signed CA."""
     from cryptography import x509
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -121,16 +129,16 @@ def _signed(
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(subject if authority is None else authority.subject)
-        .public_key(own.public_key())
+        .public_key(subject_key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=AUTHORITY_DAYS if is_authority else DAYS))
+        .not_valid_after(now + timedelta(days=CA_VALIDITY_DAYS if is_authority else VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(is_authority, 0 if is_authority else None), critical=True)
         .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(own.public_key()), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(subject_key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(signer), critical=False)
     )
-    if not is_authority:  # a broker is a client of the others
+    if not is_authority:  # A broker is also a client of other brokers.
         both = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = builder.add_extension(x509.ExtendedKeyUsage(both), critical=False)
     if names := [_general_name(host) for host in hosts]:
@@ -147,19 +155,19 @@ def _general_name(host: str) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-def _pem(what: EllipticCurvePrivateKey | x509.Certificate) -> bytes:
+def _pem(item: EllipticCurvePrivateKey | x509.Certificate) -> bytes:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    if hasattr(what, "private_bytes"):
-        return what.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    return what.public_bytes(Encoding.PEM)
+    if hasattr(item, "private_bytes"):
+        return item.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return item.public_bytes(Encoding.PEM)
 
 
 def write_private(path: str, data: bytes) -> None:
-    """Nobody but its owner may read it, from the first byte on."""
+    """Write a file that only its owner can read, even while it is being written."""
     new = f"{path}.new"
     fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, PRIVATE)
     with os.fdopen(fd, "wb") as file:
-        os.chmod(new, PRIVATE)  # it may have been there; on Windows only the rights of its folder protect it
+        os.chmod(new, PRIVATE)  # It may have existed. On Windows, only the folder's permissions protect it.
         file.write(data)
     os.replace(new, path)

@@ -1,12 +1,13 @@
-"""Getting a small document by its URL: keys of an identity provider, or a token from it.
+"""Fetches a small document by URL: an identity provider's keys, or a token from it.
 
-    file:///etc/kafka/jwks.json          a file of this machine
-    https://login.example.org/keys       its certificate has to be one that this machine trusts
-    http://127.0.0.1:8080/keys           without protection only on this machine,
-    http://keycloak:8080/keys            or by a name without a dot, as containers beside this one have, with a warning
+    file:///etc/kafka/jwks.json          a local file
+    https://login.example.org/keys       the server's certificate must be trusted
+    http://127.0.0.1:8080/keys           plain HTTP is allowed for loopback addresses
+    http://keycloak:8080/keys            and, with a warning, for a host name without a dot, such as another container
 
-URLs stand in the settings that a broker starts with; no request can name one. Size and time of what is got are bounded, and
-the event loop waits for nothing. Redirects are not followed: whoever could answer with one would choose whom a broker asks.
+URLs come only from the broker's startup settings, never from a request. The size and duration of a fetch are limited,
+and it never blocks the event loop. Redirects are not followed, because they would let the server choose which host the
+broker contacts.
 """
 
 from __future__ import annotations
@@ -31,18 +32,18 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 MOST_BYTES = 1024 * 1024
-MOST_S = 10.0  # for all of it
-PIECE_BYTES = 64 * 1024
-PORTS = {"https": 443, "http": 80}
+MOST_S = 10.0  # For the entire fetch.
+RECEIVE_BYTES = 64 * 1024
+DEFAULT_PORTS = {"https": 443, "http": 80}
 OK = 200
 
 
 Trust = Callable[[], "SSLContext"]
-"""Called in a worker thread, for each connection anew: certificates change."""
+"""Creates the TLS context. It is called in a worker thread for each connection, because certificates change."""
 
 
 class Place(NamedTuple):
-    """Where a document is. host: empty for a file. target: its path there, with what stands behind `?`."""
+    """A parsed URL. `host` is empty for a file, and `target` is the path with its query string."""
 
     scheme: str
     host: str
@@ -55,124 +56,131 @@ class Place(NamedTuple):
         return f"{self.scheme}://{authority(self)}{self.target.partition('?')[0]}"
 
 
-def authority(place: Place) -> str:
-    host = f"[{place.host}]" if ":" in place.host else place.host
-    return host if place.port == PORTS[place.scheme] else f"{host}:{place.port}"
+def authority(url: Place) -> str:
+    host = f"[{url.host}]" if ":" in url.host else url.host
+    return host if url.port == DEFAULT_PORTS[url.scheme] else f"{host}:{url.port}"
 
 
 def place_of(setting: str, url: str) -> Place:
-    """setting: whose value it is. Raises: ConfigError."""
+    """Parse and validate the URL in `setting`, or raise ConfigError."""
     from ipaddress import ip_address
     from urllib.parse import urlsplit
 
-    def refuse(fix: str) -> ConfigError:
+    def invalid(fix: str) -> ConfigError:
         return ConfigError(setting, url.partition("?")[0].rpartition("@")[2], fix)
 
     try:
         parts = urlsplit(url.strip())
         host, port = parts.hostname or "", parts.port
     except ValueError as error:
-        raise refuse(f"{error}; give a URL such as https://HOST/PATH or file:///PATH") from None
+        raise invalid(f"{error}; give a URL such as https://HOST/PATH or file:///PATH") from None
     if parts.scheme == "file":
         path = path_in_url(parts.path)
         if host not in ("", "localhost") or not os.path.isabs(path):
-            raise refuse("a file of this machine has the URL file:///PATH")
+            raise invalid("give a local file as file:///PATH")
         return Place("file", "", 0, path)
-    if parts.scheme not in PORTS or not host or not (host + parts.path + parts.query).isascii():
-        raise refuse("give a URL such as https://HOST/PATH or file:///PATH")
+    if parts.scheme not in DEFAULT_PORTS or not host or not (host + parts.path + parts.query).isascii():
+        raise invalid("give a URL such as https://HOST/PATH or file:///PATH")
     if parts.username is not None:
-        raise refuse("a name or password in a URL is not sent; remove it")
-    if any(sign <= " " for sign in parts.path + parts.query):
-        raise refuse("a URL has no blanks; write them as %20")
+        raise invalid("a user name or password in the URL is not supported; remove it")
+    if any(character <= " " for character in parts.path + parts.query):
+        raise invalid("a URL cannot contain spaces; write them as %20")
     if parts.scheme == "http":
         try:
-            is_here = host == "localhost" or ip_address(host).is_loopback
+            is_loopback = host == "localhost" or ip_address(host).is_loopback
         except ValueError:
-            is_here = False
-        if not is_here and (not host[0].isalpha() or set(host) & set(".:")):
-            raise refuse(
-                "others could put their own keys into it on the way; use https (http: this machine and containers beside it)"
+            is_loopback = False
+        if not is_loopback and (not host[0].isalpha() or set(host) & set(".:")):
+            raise invalid(
+                "with http, an attacker on the network could replace the keys; use https"
+                " (http is allowed only for localhost and for host names without a dot)"
             )
-        if not is_here:
+        if not is_loopback:
             logger.warning(
-                "%s uses http: whoever is between this broker and %s can come in as anybody", setting, host
+                "%s uses http: an attacker between this broker and %s can authenticate as any user",
+                setting,
+                host,
             )
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return Place(parts.scheme, host, port or PORTS[parts.scheme], target)
+    return Place(parts.scheme, host, port or DEFAULT_PORTS[parts.scheme], target)
 
 
 async def read_document(
     world: World,
-    place: Place,
+    url: Place,
     form: Mapping[str, str] | None = None,
     headers: Mapping[str, str] | None = None,
     trust: Trust | None = None,
     most_s: float = MOST_S,
 ) -> bytes:
-    """form: sent by POST, if there is one. trust: makes what certificates are checked by; None: what this machine trusts.
+    """Return the document at `url`.
 
-    Raises: OSError, which says what was wrong and has nothing of the document.
+    Args:
+        form: Form fields to send with POST. Without them, the request is a GET.
+        trust: Creates the TLS context. The default uses the system's trust store.
+
+    Raises:
+        OSError: Its message gives the cause and never includes the document.
     """
-    if place.scheme == "file":
-        return await world.threads.run(read_file, place.target)
+    if url.scheme == "file":
+        return await world.threads.run(read_file, url.target)
     try:
         with trio.fail_after(most_s):
-            return await ask(world, place, request_for(place, form, headers or {}), trust)
+            return await send_request(world, url, build_request(url, form, headers or {}), trust)
     except trio.TooSlowError:
-        raise TimeoutError(f"{place} has not answered within {most_s:g} s") from None
+        raise TimeoutError(f"{url} did not respond within {most_s:g} s") from None
     except trio.BrokenResourceError as error:
-        raise OSError(f"{place}: the connection failed: {error.__cause__ or error}") from error
+        raise OSError(f"{url}: the connection failed: {error.__cause__ or error}") from error
 
 
 def read_file(path: str) -> bytes:
-    """Raises: OSError."""
     with open(path, "rb") as file:
         data = file.read(MOST_BYTES + 1)
     if len(data) > MOST_BYTES:
-        raise OSError(f"{path} has more than {MOST_BYTES} bytes")
+        raise OSError(f"{path} is larger than {MOST_BYTES} bytes")
     return data
 
 
-def request_for(place: Place, form: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
+def build_request(url: Place, form: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
     from urllib.parse import urlencode
 
     body = b"" if form is None else urlencode(form).encode()
-    lines = {"Host": authority(place), "Accept": "application/json", "Connection": "close", **headers}
+    lines = {"Host": authority(url), "Accept": "application/json", "Connection": "close", **headers}
     if form is not None:
         lines |= {"Content-Type": "application/x-www-form-urlencoded", "Content-Length": str(len(body))}
     head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
-    return f"{'GET' if form is None else 'POST'} {place.target} HTTP/1.1\r\n{head}\r\n".encode() + body
+    return f"{'GET' if form is None else 'POST'} {url.target} HTTP/1.1\r\n{head}\r\n".encode() + body
 
 
-async def ask(world: World, place: Place, request: bytes, trust: Trust | None) -> bytes:
-    stream: trio.abc.Stream = await world.network.connect(place.host, place.port)
+async def send_request(world: World, url: Place, request: bytes, trust: Trust | None) -> bytes:
+    stream: trio.abc.Stream = await world.network.connect(url.host, url.port)
     try:
-        if place.scheme == "https":
-            context = await world.threads.run(trust or trusted_by_this_machine)
-            stream = trio.SSLStream(stream, context, server_hostname=place.host, https_compatible=True)
+        if url.scheme == "https":
+            context = await world.threads.run(trust or system_trust_context)
+            stream = trio.SSLStream(stream, context, server_hostname=url.host, https_compatible=True)
         await stream.send_all(request)
         received = bytearray()
         while True:
-            piece = await stream.receive_some(PIECE_BYTES)
+            piece = await stream.receive_some(RECEIVE_BYTES)
             received += piece
             if len(received) > MOST_BYTES:
-                raise OSError(f"{place} has answered with more than {MOST_BYTES} bytes")
-            body = await world.threads.run(body_of, place, bytes(received), not piece)
+                raise OSError(f"the response of {url} is larger than {MOST_BYTES} bytes")
+            body = await world.threads.run(parse_body, url, bytes(received), not piece)
             if body is not None:
                 return body
     finally:
         await trio.aclose_forcefully(stream)
 
 
-def trusted_by_this_machine() -> SSLContext:
-    """Takes 20 ms."""
+def system_trust_context() -> SSLContext:
+    """Return a context with the system's trust store. Loading it takes 20 ms."""
     import ssl
 
     return ssl.create_default_context()
 
 
-def trusted_by_store(path: str, password: str | None) -> SSLContext:
-    """Of a key store with certificates, in any form. Raises: OSError."""
+def trust_store_context(path: str, password: str | None) -> SSLContext:
+    """Return a context that trusts the certificates of a trust store in any format, or raise OSError."""
     import ssl
 
     from pykbroker.machine.keystores import KeystoreError, read_trusted
@@ -183,19 +191,19 @@ def trusted_by_store(path: str, password: str | None) -> SSLContext:
             context.load_verify_locations(cadata=certificate)
     except (KeystoreError, ssl.SSLError) as error:
         raise OSError(f"{path}: {error}") from None
-    # As Java does, which believes what stands in the store.
+    # As in Java, any certificate in the store is a trust anchor.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
 
 
 def trust_of(options: Mapping[str, str]) -> Trust | None:
-    """Of a login module in JAAS settings, where Kafka has it for the connections to an identity provider."""
+    """Return the trust store in a JAAS login module's options, where Kafka configures TLS for the identity provider."""
     path = options.get("ssl.truststore.location")
-    return partial(trusted_by_store, path, options.get("ssl.truststore.password")) if path else None
+    return partial(trust_store_context, path, options.get("ssl.truststore.password")) if path else None
 
 
-class Received:
-    """What http.client takes for a socket."""
+class BufferSocket:
+    """Presents received bytes to http.client as a socket."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -204,29 +212,25 @@ class Received:
         return BytesIO(self._data)
 
 
-def body_of(place: Place, received: bytes, is_all: bool) -> bytes | None:
-    """None while it is not whole. Raises: OSError."""
+def parse_body(url: Place, received: bytes, at_eof: bool) -> bytes | None:
+    """Return the response's body, or None if it is still incomplete. Raise OSError for a bad response."""
     from http.client import HTTPException, HTTPResponse, IncompleteRead
 
-    if b"\r\n\r\n" not in received and not is_all:
+    if b"\r\n\r\n" not in received and not at_eof:
         return None
-    socket: Any = Received(received)
+    socket: Any = BufferSocket(received)
     response = HTTPResponse(socket)
     try:
         response.begin()
         if response.status != OK:
-            raise OSError(
-                f"{place} has answered with status {response.status} {shortened(response.reason, 80)}"
-            )
+            raise OSError(f"{url} responded with status {response.status} {shortened(response.reason, 80)}")
         has_end = received.endswith(b"\r\n\r\n") if response.chunked else response.length is not None
-        if not has_end and not is_all:
+        if not has_end and not at_eof:
             return None
         return response.read()
     except IncompleteRead:
-        if is_all:
-            raise OSError(f"{place} has ended its answer too early") from None
+        if at_eof:
+            raise OSError(f"the response of {url} is truncated") from None
         return None
     except (HTTPException, ValueError) as error:
-        raise OSError(
-            f"{place} has not answered as a web server does: {shortened(repr(error), 100)}"
-        ) from None
+        raise OSError(f"{url} did not send a valid HTTP response: {shortened(repr(error), 100)}") from None

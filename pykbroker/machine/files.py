@@ -1,9 +1,10 @@
-"""The only home of open and fsync: a small interface to the file system, and its implementation on the machine's disk.
+"""The file system interface and its implementation on disk. This is the only module that opens and fsyncs the broker's
+files.
 
-All of the broker's storage goes through `Files`, so that a memory disk that crashes or fills up can stand in for it
-in tests and in simulation. The interface is what a log needs and no more: positional reads and writes (no shared
-cursor), whole buffers or an OSError, explicit durability. Nothing here buffers: what `pwritev` returned from is in
-the kernel and survives the death of the process; what `fsync` returned from survives the death of the machine.
+All storage goes through `Files`, so tests and simulations can substitute an in-memory disk that crashes or fills up.
+The interface has only what a log needs: positional reads and writes without a shared cursor, complete writes or an
+OSError, and explicit durability. Nothing is buffered here. After `pwritev` returns, the data is in the kernel and
+survives a crash of the process. After `fsync` returns, it survives a crash of the machine.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ else:
     waiting_for_others = nullcontext
 
 
-def _sync_of_this_system() -> Callable[[int], object]:
-    """Waits until the disk has a file's data and what is needed to read it, but not the time at which it was written."""
+def _platform_fdatasync() -> Callable[[int], object]:
+    """Return this platform's fdatasync, which flushes a file's data and length but not its modification time."""
     if sys.platform == "win32" or hasattr(os, "fdatasync"):
         return system.fdatasync
     import fcntl
 
-    # Of macOS, whose fsync leaves data in the disk's cache.
+    # On macOS, fsync leaves the data in the disk's cache.
     full_sync: int | None = getattr(fcntl, "F_FULLFSYNC", None)
     if full_sync is None:
         return os.fsync
@@ -41,147 +42,143 @@ def _sync_of_this_system() -> Callable[[int], object]:
     def sync(fd: int) -> None:
         try:
             fcntl.fcntl(fd, full_sync)
-        except OSError:  # a file system that cannot
+        except OSError:  # The file system does not support it.
             os.fsync(fd)
 
     return sync
 
 
-SYNC = _sync_of_this_system()
+SYNC = _platform_fdatasync()
 
 Buffer = bytes | bytearray | memoryview
 
-MODE = 0o666  # less what the umask takes: a volume may belong to a group
-READ_STEP = 64 * 1024  # bytes of a small file that are read at once
+MODE = 0o666  # The umask restricts it. A volume may be shared by a group.
+READ_CHUNK_BYTES = 64 * 1024
 
 
 class File(Protocol):
-    """One open file."""
+    """An open file."""
 
     def pread(self, length: int, position: int) -> bytes:
-        """Up to `length` bytes from `position`; fewer only where the file ends."""
+        """Read `length` bytes at `position`, or fewer if the file ends before that."""
 
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
-        """Writes all of `buffers` one after the other at `position`. size: of all together; at most 1,024 buffers.
+        """Write all `buffers`, at most 1,024, consecutively at `position`. `size` is their total length.
 
-        Raises: OSError; some of the bytes may then have been written.
+        After an OSError, some of the bytes may have been written.
         """
 
     def truncate(self, size: int) -> None:
-        """Cuts the file to `size` bytes, or lengthens it with zeros."""
+        """Truncate the file to `size` bytes, or extend it with zeros."""
 
     def make_room(self, size: int) -> None:
-        """Lengthens the file to `size` bytes, with zeros that take no room on the disk: what is written there needs no new
-        length, and so a shorter sync. Does nothing where that cannot be.
+        """Extend the file to `size` bytes with a sparse tail, or do nothing if that is not possible.
+
+        Later writes then do not change the file's length, which makes their fsync faster.
         """
 
     def reserve(self, size: int) -> None:
-        """Takes room on the disk for `size` bytes that are to be written; does nothing where that cannot be.
+        """Allocate disk blocks for `size` bytes that are about to be written, or do nothing if that is not possible.
 
-        ext4 otherwise looks for room when it writes the file to the disk, and begins with that, for 10 ms, when the file
-        takes the name of another one.
+        Otherwise ext4 delays the allocation, and blocks for 10 ms to do it when the file is renamed over another one.
         """
 
     def fsync(self) -> None:
-        """Returns when everything written so far is durable. May be called from another thread than the writer's."""
+        """Make all earlier writes durable. It may be called from a thread other than the writer's."""
 
     def size(self) -> int: ...
 
     def fileno(self) -> int:
-        """Its descriptor, for the kernel to read from; -1 if it has none."""
+        """Return the descriptor for `sendfile`, or -1 if there is none."""
 
     def close(self) -> None:
-        """Closing twice does nothing."""
+        """Close the file. A second call does nothing."""
 
 
 class FileLock(Protocol):
-    """A lock that this process holds until `release`, or until it dies."""
+    """A lock that this process holds until it calls `release` or exits."""
 
     def release(self) -> None: ...
 
 
 class Files(Protocol):
-    """A file system. Paths are strings; errors are OSError with the errno that an operating system gives.
+    """A file system. Paths are strings, and errors are OSError with the operating system's errno.
 
-    On Windows any of it may raise BlockingIOError on the event loop: another program holds the file for a moment. What must
-    not fail for that is done within `waiting_for_others()`.
+    On Windows, any call on the event loop can raise BlockingIOError while another program briefly holds the file. Calls
+    that must not fail for that reason run inside `wait_for_busy_files`.
     """
 
     def open(self, path: str, *, create: bool = False, write: bool = True) -> File:
-        """Opens a file for reading and, with `write`, for writing. create: makes it if it is missing.
-
-        Raises: FileNotFoundError without `create`.
-        """
+        """Open a file for reading and, with `write`, for writing. A missing file is an error unless `create` is set."""
 
     def read(self, path: str) -> bytes:
-        """The whole of a small file."""
+        """Return the entire content of a small file."""
 
     def listdir(self, path: str) -> list[tuple[str, bool]]:
-        """(name, whether it is a directory) of every entry of a directory, in no order."""
+        """Return (name, is_directory) for each entry of a directory, in no particular order."""
 
     def size(self, path: str) -> int:
-        """Bytes of a file."""
+        """Return the size of a file in bytes."""
 
     def space(self, path: str) -> tuple[int, int]:
-        """Bytes of the volume that the path is on, and how many of them this process could use."""
+        """Return the total and the usable bytes of the volume that contains `path`."""
 
     def modified_ms(self, path: str) -> int:
-        """When the file's content was last changed, ms since the epoch."""
+        """Return a file's modification time in milliseconds since the Unix epoch."""
 
     def set_modified_ms(self, path: str, modified_ms: int) -> None:
-        """Has `modified_ms` say so."""
+        """Set a file's modification time."""
 
     def identity(self, path: str) -> str:
-        """What tells a file or directory from all copies of it, as long as the machine runs."""
+        """Return a value that distinguishes a file or directory from its copies. It is stable until the next reboot."""
 
     def exists(self, path: str) -> bool: ...
 
     def mkdir(self, path: str) -> bool:
-        """Makes a directory and those above it; False if it was there."""
+        """Create a directory and its parents. Return False if it already exists."""
 
     def rename(self, old: str, new: str) -> None:
-        """Replaces `new` if it is there."""
+        """Rename `old`, replacing `new` if that exists."""
 
     def unlink(self, path: str) -> None:
-        """Removes a file; a missing one is no error."""
+        """Remove a file if it exists."""
 
     def rmdir(self, path: str) -> None:
-        """Removes an empty directory; a missing one is no error."""
+        """Remove an empty directory if it exists."""
 
     def sync_directory(self, path: str) -> None:
-        """Returns when the directory's entries (new, renamed and removed files) are durable."""
+        """Make the creation, renaming and removal of a directory's entries durable."""
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
-        """Replaces a small file whole: who reads it, also after a crash, sees the old content or the new.
+        """Replace a small file atomically: readers see the old or the new content, even after a crash.
 
-        durable: returns only when the new content would survive the machine. Without it the process may die, the
-        machine not.
+        Without `durable`, that holds for a crash of the process, but not of the machine.
         """
 
     def lock(self, path: str) -> FileLock | None:
-        """Takes the exclusive lock on a file (made if missing) without waiting; None if another process has it."""
+        """Lock a file exclusively without waiting, creating it if necessary. Return None if it is already locked."""
 
 
-BESIDE = ".tmp"
+TEMP_SUFFIX = ".tmp"
 
 
 def replace_whole(
     files: Files, path: str, content: bytes | Callable[[str], bytes], durable: bool = False
 ) -> None:
-    """What `atomic_write` does: the new content is written beside the old one, and takes its name.
+    """Implement `atomic_write`: write a temporary file and rename it to `path`.
 
-    It does so before it is closed: then virus scanners begin to read it. content: or what gives it, for the path of the new
-    file.
+    `content` can be a function of the temporary file's path. The file is renamed before it is closed, because virus
+    scanners open a file as soon as it is closed.
     """
-    beside = path + BESIDE
-    file = files.open(beside, create=True)
+    temporary = path + TEMP_SUFFIX
+    file = files.open(temporary, create=True)
     try:
-        data = content if isinstance(content, bytes) else content(beside)
+        data = content if isinstance(content, bytes) else content(temporary)
         file.truncate(0)
         file.pwritev([data], len(data), 0)
         if durable:
             file.fsync()
-        files.rename(beside, path)
+        files.rename(temporary, path)
     finally:
         file.close()
     if durable:
@@ -189,7 +186,7 @@ def replace_whole(
 
 
 def readable(path: str) -> str:
-    """As it can be sent and written: the name of a file may be any bytes."""
+    """Return a path that can be encoded as UTF-8. File names may contain arbitrary bytes."""
     return path.encode(errors="surrogateescape").decode(errors="replace")
 
 
@@ -197,7 +194,7 @@ OUT_OF_DESCRIPTORS = (errno.EMFILE, errno.ENFILE)
 
 
 def most_open_files() -> int:
-    """That this process may have, with its connections."""
+    """Return this process's limit of open files, which includes sockets."""
     if sys.platform == "win32":
         return system.MOST_HANDLES
     import resource
@@ -206,10 +203,10 @@ def most_open_files() -> int:
 
 
 def move_directory(files: Files, old: str, new: str) -> None:
-    """Renames a directory, whatever layer of a container it is in.
+    """Rename a directory, even across the layers of a container's file system.
 
-    One that an image brought with it takes no other name (EXDEV, of overlayfs). Its files do, one by one: a stop in the
-    middle leaves some under each name, and those that come last in the alphabet under the old one. Raises: OSError.
+    overlayfs cannot rename a directory that came with the image (EXDEV), so its files are then moved one by one, in
+    alphabetical order. An interruption leaves the remaining files under the old name.
     """
     try:
         files.rename(old, new)
@@ -223,7 +220,7 @@ def move_directory(files: Files, old: str, new: str) -> None:
 
 
 class DiskFile:
-    """A file descriptor."""
+    """A `File` on disk."""
 
     __slots__ = ("_fd",)
 
@@ -237,15 +234,15 @@ class DiskFile:
         return self._pread_rest(data, length, position)
 
     def _pread_rest(self, data: bytes, length: int, position: int) -> bytes:
-        """Linux returns at most 2 GiB at once, and signals may cut a read short."""
+        """Complete a short read. Linux returns at most 2 GiB per call, and a signal can interrupt a read."""
         pieces = [data]
-        got = len(data)
-        while got < length:
-            data = system.pread(self._fd, length - got, position + got)
+        received = len(data)
+        while received < length:
+            data = system.pread(self._fd, length - received, position + received)
             if not data:
                 break
             pieces.append(data)
-            got += len(data)
+            received += len(data)
         return b"".join(pieces)
 
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
@@ -254,7 +251,7 @@ class DiskFile:
             self._pwritev_rest(buffers, position, written)
 
     def _pwritev_rest(self, buffers: Sequence[Buffer], position: int, written: int) -> None:
-        """A disk that fills up takes part of a write; asking again for the rest brings the error out."""
+        """Complete a short write. If the disk is full, writing the rest raises the error."""
         done = 0
         for buffer in buffers:
             view = memoryview(buffer)
@@ -267,8 +264,10 @@ class DiskFile:
             done += len(view)
 
     def truncate(self, size: int) -> None:
-        """Leaves alone what has that length. ext4 writes a file to the disk when it is closed, if it was ever cut to 0, even
-        an empty one: a segment that was deleted then held up the loop for 90 ms.
+        """Truncate the file unless it already has that size.
+
+        ext4 flushes a file on close if it was ever truncated to 0, even an empty one. Closing a deleted segment would
+        then block the event loop for 90 ms.
         """
         if system.fstat(self._fd).st_size != size:
             system.ftruncate(self._fd, size)
@@ -278,7 +277,7 @@ class DiskFile:
             system.ftruncate(self._fd, size)
 
     def reserve(self, size: int) -> None:
-        allocate = getattr(os, "posix_fallocate", None)  # macOS has none
+        allocate = getattr(os, "posix_fallocate", None)  # macOS does not have it.
         if allocate is not None:
             with suppress(OSError):
                 allocate(self._fd, 0, size)
@@ -299,10 +298,10 @@ class DiskFile:
 
 
 class DiskLock:
-    """An advisory lock by fcntl, as Java's FileChannel.lock takes it: a Kafka broker and ours see each other's.
+    """An advisory fcntl lock, the kind that Java's FileChannel.lock takes, so Kafka and pykbroker exclude each other.
 
-    Such a lock belongs to the process, and goes when the process closes *any* descriptor of the file. So what this process
-    holds is remembered by device and inode, and looked up before the file is opened a second time.
+    The lock belongs to the process and is lost when the process closes any descriptor of the file. So this class
+    records the held locks by device and inode, and checks them before a file is opened a second time.
     """
 
     __slots__ = ("_fd", "_identity")
@@ -330,7 +329,7 @@ class DiskLock:
 
 
 class DiskFiles:
-    """The machine's file system."""
+    """`Files` on the machine's file system."""
 
     def open(self, path: str, *, create: bool = False, write: bool = True) -> DiskFile:
         flags = (
@@ -343,12 +342,12 @@ class DiskFiles:
     def read(self, path: str) -> bytes:
         fd = system.open(path, system.O_RDONLY | system.O_CLOEXEC)
         try:
-            data = system.read(fd, READ_STEP)
-            if len(data) < READ_STEP:
+            data = system.read(fd, READ_CHUNK_BYTES)
+            if len(data) < READ_CHUNK_BYTES:
                 return data
             pieces = [data]
             while data:
-                data = system.read(fd, READ_STEP)
+                data = system.read(fd, READ_CHUNK_BYTES)
                 pieces.append(data)
             return b"".join(pieces)
         finally:
@@ -371,8 +370,8 @@ class DiskFiles:
         return system.stat(path).st_mtime_ns // 1_000_000
 
     def identity(self, path: str) -> str:
-        found = system.stat(path)
-        return f"{found.st_dev:x}.{found.st_ino:x}"
+        status = system.stat(path)
+        return f"{status.st_dev:x}.{status.st_ino:x}"
 
     def set_modified_ms(self, path: str, modified_ms: int) -> None:
         system.utime(path, ns=(modified_ms * 1_000_000, modified_ms * 1_000_000))
@@ -385,7 +384,7 @@ class DiskFiles:
             system.mkdir(path)
         except FileNotFoundError:
             system.makedirs(path, exist_ok=True)
-        except OSError:  # of a drive's root, Windows says that access is denied
+        except OSError:  # For the root of a drive, Windows reports that access is denied.
             if isdir(path):
                 return False
             raise

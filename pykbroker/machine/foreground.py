@@ -108,8 +108,8 @@ else:
                 forward(number)
 
         # A signal that nohup has set to be ignored stays ignored, also for the command.
-        heard = [number for number in FORWARDED if signal.getsignal(number) != signal.SIG_IGN]
-        before = {number: signal.signal(number, forward) for number in heard}
+        handled = [number for number in FORWARDED if signal.getsignal(number) != signal.SIG_IGN]
+        before = {number: signal.signal(number, forward) for number in handled}
         try:
             yield start
         finally:
@@ -151,10 +151,8 @@ else:
 
         def handle_stop(self, number: int) -> None:
             """React to the signal that has stopped the command."""
-            if (
-                self._fd is None or number == signal.SIGSTOP
-            ):  # the sender, such as a debugger, will continue it
-                return
+            if self._fd is None or number == signal.SIGSTOP:
+                return  # the sender, such as a debugger, will continue it
             if number == signal.SIGTSTP or not self.lend():
                 self._transfer(self._group, os.getpgrp())
                 handler = signal.signal(number, signal.SIG_DFL)

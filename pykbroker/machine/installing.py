@@ -1,7 +1,7 @@
-"""What somebody types to add a package that a part of pykbroker needs, in the way in which this pykbroker was installed.
+"""Builds the command that installs an optional dependency, using the tool that installed pykbroker.
 
-It names the packages themselves. `pip install 'pykbroker[auth]'` would ask an index for pykbroker, which may come from a
-checkout, a wheel or a git address, and the index may have nothing of that name, or something else.
+The command names the packages themselves. `pip install 'pykbroker[auth]'` would look up pykbroker in an index, but this
+copy may come from a checkout, a wheel or a git URL, and the index may have no such package or a different one.
 """
 
 from __future__ import annotations
@@ -16,46 +16,46 @@ from shutil import which
 
 from pykbroker.machine.programs import quoted
 
-OF_EXTRA = re.compile(r"(?P<package>[^;]+);.*\bextra *== *['\"](?P<extra>[^'\"]+)['\"]")
+EXTRA_REQUIREMENT = re.compile(r"(?P<package>[^;]+);.*\bextra *== *['\"](?P<extra>[^'\"]+)['\"]")
 
 
 def to_add_extra(extra: str) -> str:
-    """The command for all that an extra of pyproject.toml brings."""
-    found = needed_by(extra)
-    if found:
-        return to_add(found)
+    """Return the command that installs the packages of an extra in pyproject.toml."""
+    requirements = extra_requirements(extra)
+    if requirements:
+        return to_add(requirements)
     source = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     return to_add([f"{source}[{extra}]"])
 
 
-def needed_by(extra: str) -> list[str]:
-    """Its packages as pip takes them; none in a copy of the source that nobody has installed."""
+def extra_requirements(extra: str) -> list[str]:
+    """Return an extra's requirements, or none if pykbroker runs from a source tree that is not installed."""
     try:
-        needed = metadata.requires("pykbroker") or []
+        declared = metadata.requires("pykbroker") or []
     except metadata.PackageNotFoundError:
         return []
-    found = map(OF_EXTRA.match, needed)
-    return [match["package"].strip() for match in found if match and match["extra"] == extra]
+    requirements = map(EXTRA_REQUIREMENT.match, declared)
+    return [match["package"].strip() for match in requirements if match and match["extra"] == extra]
 
 
 def to_add(packages: Iterable[str]) -> str:
-    """The command for packages as pip takes them."""
+    """Return the command that installs these requirements."""
     return f"{installer()} {' '.join(map(quoted, packages))}"
 
 
 def installer() -> str:
-    """What adds to the environment that runs, and not to another one that may come first on the PATH."""
-    python, here = quoted(sys.executable), os.path.dirname(sys.executable)
+    """Return the install command for the running environment, even if another pip comes first on the PATH."""
+    python, bin_directory = quoted(sys.executable), os.path.dirname(sys.executable)
     if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
         return f"pipx inject {quoted(os.path.basename(sys.prefix))}"
     if find_spec("pip") is not None:
-        is_first = sys.prefix != sys.base_prefix and os.path.dirname(which("pip") or "") == here
+        is_first = sys.prefix != sys.base_prefix and os.path.dirname(which("pip") or "") == bin_directory
         return "pip install" if is_first else f"{python} -m pip install"
-    return f"uv pip install --python {python}" if made_by_uv() else f"pip --python {python} install"
+    return f"uv pip install --python {python}" if is_uv_environment() else f"pip --python {python} install"
 
 
-def made_by_uv() -> bool:
-    """Its environments have no pip."""
+def is_uv_environment() -> bool:
+    """Return whether uv created this environment, which then has no pip."""
     try:
         with open(os.path.join(sys.prefix, "pyvenv.cfg"), encoding="utf-8") as file:
             return any(line.partition("=")[0].strip() == "uv" for line in file)

@@ -1,12 +1,12 @@
-"""Key stores in Java's old format, JKS, which keytool wrote until Java 9.
+"""Reads JKS, the key store format that keytool wrote before Java 9.
 
     magic, version, count      three int32
-    entries                    a key with its certificates, or a certificate that is trusted; each with a name and a date
-    digest                     SHA-1 of the password and all before it
+    entries                    a key with its certificates, or a trusted certificate; each has an alias and a date
+    digest                     SHA-1 of the password and all preceding bytes
 
-Text stands behind its length of two bytes, any other value behind one of four. Keys are encrypted with a stream of SHA-1
-digests, each over the password and the one before it. The libraries that read this were last released in 2020, or need a
-compiler, and the format will not change any more.
+A string has a two-byte length prefix, and any other value a four-byte one. Keys are encrypted with a stream of SHA-1
+digests, each of the password and the previous digest. No library is used, because the existing ones were last released
+in 2020 or need a compiler, and the format no longer changes.
 """
 
 from __future__ import annotations
@@ -17,79 +17,79 @@ import hmac
 from pykbroker.machine.der import elements
 
 MAGIC = b"\xfe\xed\xfe\xed"
-OTHER_MAGIC = b"\xce\xce\xce\xce"  # JCEKS: the same, but for the way in which keys are encrypted
+OTHER_MAGIC = b"\xce\xce\xce\xce"  # JCEKS differs only in how keys are encrypted.
 KEY, TRUSTED = 1, 2
 DIGEST_BYTES = 20
 WHITENER = b"Mighty Aphrodite"
 
 
 class WrongPassword(ValueError):
-    """Or the file is damaged, which nobody can tell from that."""
+    """The password is wrong or the file is corrupt. The format cannot distinguish the two."""
 
 
 class JavaKeystore:
-    """trusted: certificates as DER. keys: encrypted, each with its certificates."""
+    """`trusted` holds DER certificates, and `keys` each encrypted key with its certificate chain."""
 
     def __init__(self, data: bytes, password: str | None) -> None:
-        """password: None leaves the digest unchecked, as Java does. Raises: WrongPassword; ValueError."""
+        """Parse a store, or raise ValueError. As in Java, a `password` of None skips the integrity check."""
         body, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
         if password is not None:
             expected = hashlib.sha1(utf16(password) + WHITENER + body).digest()
             if not hmac.compare_digest(digest, expected):
                 raise WrongPassword
-        self._data, self._at = body, len(MAGIC)
+        self._data, self._position = body, len(MAGIC)
         self.trusted: list[bytes] = []
         self.keys: list[tuple[bytes, list[bytes]]] = []
-        version = self._number(4)
+        version = self._read_int(4)
         if version not in (1, 2):
-            raise ValueError(f"version {version} of the format is not known")
-        for _ in range(self._number(4)):
-            kind = self._number(4)
-            self._value(2)  # its name
-            self._at += 8  # its date
+            raise ValueError(f"unknown format version {version}")
+        for _ in range(self._read_int(4)):
+            kind = self._read_int(4)
+            self._read_value(2)  # The alias.
+            self._position += 8  # The date.
             if kind == KEY:
-                key = self._value(4)
-                self.keys.append((key, [self._certificate(version) for _ in range(self._number(4))]))
+                key = self._read_value(4)
+                self.keys.append((key, [self._read_certificate(version) for _ in range(self._read_int(4))]))
             elif kind == TRUSTED:
-                self.trusted.append(self._certificate(version))
+                self.trusted.append(self._read_certificate(version))
             else:
-                raise ValueError(f"an entry of kind {kind} is not known")
+                raise ValueError(f"unknown entry type {kind}")
 
-    def _number(self, size: int) -> int:
-        return int.from_bytes(self._take(size), "big")
+    def _read_int(self, size: int) -> int:
+        return int.from_bytes(self._read(size), "big")
 
-    def _value(self, size: int) -> bytes:
-        return self._take(self._number(size))
+    def _read_value(self, size: int) -> bytes:
+        return self._read(self._read_int(size))
 
-    def _take(self, size: int) -> bytes:
-        start, self._at = self._at, self._at + size
-        if self._at > len(self._data):
-            raise ValueError("it ends too early")
-        return self._data[start : self._at]
+    def _read(self, size: int) -> bytes:
+        start, self._position = self._position, self._position + size
+        if self._position > len(self._data):
+            raise ValueError("the file is truncated")
+        return self._data[start : self._position]
 
-    def _certificate(self, version: int) -> bytes:
+    def _read_certificate(self, version: int) -> bytes:
         if version == 2:
-            self._value(2)  # its kind, which is X.509
-        return self._value(4)
+            self._read_value(2)  # The certificate type, always X.509.
+        return self._read_value(4)
 
 
 def decrypted(key: bytes, password: str) -> bytes:
-    """The key as PKCS #8. Raises: WrongPassword."""
+    """Decrypt a key to PKCS #8, or raise `WrongPassword`."""
     try:
         [(_, start, end)] = elements(key, 0, len(key))
-        _, (_, start, end) = elements(key, start, end)  # the algorithm, and what was encrypted
+        _, (_, start, end) = elements(key, start, end)  # The algorithm and the ciphertext.
     except (ValueError, IndexError):
         raise WrongPassword from None
-    salt, hidden, digest = (
+    salt, ciphertext, digest = (
         key[start : start + DIGEST_BYTES],
         key[start + DIGEST_BYTES : end - DIGEST_BYTES],
         key[end - DIGEST_BYTES : end],
     )
     secret, stream, last = utf16(password), b"", salt
-    while len(stream) < len(hidden):
+    while len(stream) < len(ciphertext):
         last = hashlib.sha1(secret + last).digest()
         stream += last
-    plain = bytes(a ^ b for a, b in zip(hidden, stream, strict=False))
+    plain = bytes(a ^ b for a, b in zip(ciphertext, stream, strict=False))
     if not hmac.compare_digest(digest, hashlib.sha1(secret + plain).digest()):
         raise WrongPassword
     return plain

@@ -1,9 +1,8 @@
-"""The network as the broker knows it: listen, connect, and be told who is ready.
+"""The network interface and its implementation with sockets.
 
-The machine's own (`SocketNetwork`) is the default; pykbroker.testing has one in memory, with delays and cuts. There
-are two ways to use a connection. The broker's own listeners take it as a `Transport` that never waits and is watched
-by a `Poller`: that is what many clients with small requests need (docs/decisions/0005-one-poller.md). Everybody else
-takes it as a Trio stream.
+`SocketNetwork` is the default; pykbroker.testing has an in-memory network with delays and partitions. A connection can
+be used in two ways. The broker's listeners use a non-blocking `Transport` that a `Poller` watches, which is fast for
+many clients with small requests (docs/decisions/0005-one-poller.md). Other code uses a Trio stream.
 """
 
 from __future__ import annotations
@@ -23,25 +22,27 @@ from pykbroker.machine.files import OUT_OF_DESCRIPTORS, most_open_files
 from pykbroker.machine.poller import Poller, new_poller
 from pykbroker.machine.transport import SocketTransport, Transport, end
 
-# What ends an accept; any other error belongs to one client, that was gone before it was taken.
-NOT_THE_CLIENT = (*OUT_OF_DESCRIPTORS, errno.ENOBUFS, errno.ENOMEM, errno.EBADF, errno.EINVAL)
+# Errors that fail an accept. Any other error concerns one client that disconnected before it was accepted.
+FATAL_ACCEPT_ERRORS = (*OUT_OF_DESCRIPTORS, errno.ENOBUFS, errno.ENOMEM, errno.EBADF, errno.EINVAL)
 
-# A port that was left may be listened on at once. On Windows that is always so, and SO_REUSEADDR takes one that is in use.
-BOUND_AGAIN: int = getattr(socket, "SO_EXCLUSIVEADDRUSE", socket.SO_REUSEADDR)
+# Allows binding a port right after it was closed. Windows always does, and its SO_REUSEADDR would take over a port in
+# use.
+REBIND_OPTION: int = getattr(socket, "SO_EXCLUSIVEADDRUSE", socket.SO_REUSEADDR)
 
 
-def most_descriptors() -> int:
-    """Connections get those below: the system always hands out the lowest that is free.
+def max_socket_descriptor() -> int:
+    """Return the descriptor number from which connections are rejected. The system always assigns the lowest free one.
 
-    Of the last quarter, logs may keep half (log/file_pool.py). The rest is for the store, and for what is open for a moment.
+    Logs may keep half of the last quarter open (log/file_pool.py). The rest is for the metadata store and short-lived
+    files.
     """
     return most_open_files() * 3 // 4
 
 
 class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):
-    """A port that is listened on. Clients that come before anybody accepts wait in its queue.
+    """A listening port. Clients wait in its backlog until they are accepted.
 
-    host, port: as bound; a port of 0 has become the one that was picked.
+    `host` and `port` are the bound address, so a requested port of 0 is replaced by the actual one.
     """
 
     host: str
@@ -49,15 +50,15 @@ class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):
 
     @abstractmethod
     def accept_nowait(self) -> Transport | None:
-        """The next connection; None if nobody waits. Raises: OSError, OUT_OF_DESCRIPTORS among others."""
+        """Return the next connection, or None if none is waiting. Raise OSError, for example when out of descriptors."""
 
     @abstractmethod
     def fileno(self) -> int:
-        """What the poller watches; -1 after `close`."""
+        """Return the descriptor for the poller, or -1 after `close`."""
 
     @abstractmethod
     def close(self) -> None:
-        """Closing twice does nothing. Connections that were accepted go on."""
+        """Stop listening. Accepted connections stay open, and a second call does nothing."""
 
     async def aclose(self) -> None:
         self.close()
@@ -65,11 +66,11 @@ class ListeningSocket(trio.abc.Listener[trio.abc.Stream]):
 
 
 class Network(Protocol):
-    """What one host sees of the network."""
+    """One host's view of the network. Failures are raised as OSError."""
 
     @property
     def host_name(self) -> str:
-        """By which name others reach this host."""
+        """The name at which other hosts reach this one."""
 
     def listen(
         self,
@@ -80,26 +81,26 @@ class Network(Protocol):
         send_buffer_bytes: int = -1,
         receive_buffer_bytes: int = -1,
     ) -> ListeningSocket:
-        """Binds at once and waits for nothing. port 0 picks one; host "" or "0.0.0.0" takes all addresses.
+        """Bind a port without blocking. Port 0 picks a free one, and the host "" or "0.0.0.0" means all addresses.
 
-        The two buffers are those of each connection; -1 leaves the system's choice. Raises: OSError.
+        The buffer sizes apply to each accepted connection; -1 keeps the system's default.
         """
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        """Deadlines belong to the caller. Raises: OSError."""
+        """Open a connection as a Trio stream. The caller sets the deadline."""
 
     async def reach(self, host: str, port: int) -> Transport:
-        """As `connect`, for who leaves the waiting to a poller."""
+        """Open a connection as a `Transport`, for use with a poller."""
 
     def for_poller(self, stream: trio.abc.Stream) -> Transport:
-        """The connection of a stream of this network, for who leaves the waiting to a poller. Raises: OSError."""
+        """Convert a stream of this network into a `Transport`, for use with a poller."""
 
     def new_poller(self, clock: Clock) -> Poller:
-        """Watches listening sockets and transports of this network. clock: by it turns are measured."""
+        """Create a poller for this network's listening sockets and transports. `clock` measures its time slices."""
 
 
 class SocketNetwork:
-    """The machine's network."""
+    """`Network` implemented with the machine's sockets."""
 
     @property
     def host_name(self) -> str:
@@ -117,10 +118,10 @@ class SocketNetwork:
         family, host = resolved(host)
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
-            sock.setsockopt(socket.SOL_SOCKET, BOUND_AGAIN, 1)
+            sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
             if family == socket.AF_INET6 and host != "::":
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            if send_buffer_bytes > 0:  # what is accepted inherits both
+            if send_buffer_bytes > 0:  # Accepted sockets inherit both sizes.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, send_buffer_bytes)
             if receive_buffer_bytes > 0:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
@@ -143,7 +144,7 @@ class SocketNetwork:
         sock = socket.socket(fileno=stream.socket.detach())
         try:
             return SocketTransport(sock)
-        except OSError:  # gone already
+        except OSError:  # The peer has already disconnected.
             sock.close()
             raise
 
@@ -152,13 +153,13 @@ class SocketNetwork:
 
 
 def resolved(host: str) -> tuple[socket.AddressFamily, str]:
-    """The address that a name stands for on this machine: IPv4 if it has both. Raises: OSError."""
+    """Resolve a host name to an address to bind, preferring IPv4."""
     if ":" in host:
         return socket.AF_INET6, host
     if not host or host.replace(".", "").isdigit():
         return socket.AF_INET, host
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    family, *_, address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    candidates = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    family, *_, address = min(candidates, key=lambda each: each[0] != socket.AF_INET)
     return family, str(address[0])
 
 
@@ -168,7 +169,7 @@ def reaches_listener(bound_host: str, host: str) -> bool | None:
     The result is None if `host` does not resolve.
 
     Raises:
-        ValueError: The name stands for this machine and for others.
+        ValueError: The name resolves to this machine and to others.
     """
     addresses = _addresses_of(host)
     if not addresses:
@@ -202,7 +203,7 @@ def _is_own_address(address: str) -> bool:
 
 
 class BoundSocket(ListeningSocket):
-    """A listening TCP socket, non-blocking."""
+    """A non-blocking listening TCP socket."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
@@ -212,7 +213,7 @@ class BoundSocket(ListeningSocket):
         while (sock := self._accept()) is not None:
             try:
                 return SocketTransport(sock)
-            except OSError:  # gone already
+            except OSError:  # The peer has already disconnected.
                 sock.close()
         return None
 
@@ -229,13 +230,15 @@ class BoundSocket(ListeningSocket):
             except BlockingIOError:
                 return None
             except OSError as error:
-                if error.errno in NOT_THE_CLIENT:
+                if error.errno in FATAL_ACCEPT_ERRORS:
                     raise
             else:
-                if sock.fileno() < most_descriptors():
+                if sock.fileno() < max_socket_descriptor():
                     return sock
                 sock.close()
-                raise OSError(errno.EMFILE, "the other file descriptors are kept for the broker's own files")
+                raise OSError(
+                    errno.EMFILE, "the remaining file descriptors are reserved for the broker's files"
+                )
 
     def fileno(self) -> int:
         return self._sock.fileno()
@@ -245,19 +248,22 @@ class BoundSocket(ListeningSocket):
 
     async def aclose(self) -> None:
         if self._sock.fileno() >= 0:
-            trio.lowlevel.notify_closing(self._sock)  # ends an `accept` that waits
+            trio.lowlevel.notify_closing(self._sock)  # Wakes a waiting `accept`.
         await super().aclose()
 
 
 @contextmanager
 def held(ports: Iterable[int]) -> Iterator[Callable[[], None]]:
-    """Nobody is given these ports meanwhile, also no client as its own: one that tries again and again would reach itself.
-    They refuse connections, and can be listened on behind a call of what this gives.
+    """Reserve ports while their broker is down. They refuse connections, and can be bound after the yielded function is
+    called.
+
+    Otherwise the system could assign such a port to another socket, even as the source port of a client that keeps
+    reconnecting, which would then connect to itself.
     """
     with ExitStack() as stack:
         for port in ports:
             sock = stack.enter_context(socket.socket())
-            sock.setsockopt(socket.SOL_SOCKET, BOUND_AGAIN, 1)
+            sock.setsockopt(socket.SOL_SOCKET, REBIND_OPTION, 1)
             with suppress(OSError):
                 sock.bind(("127.0.0.1", port))
         yield stack.close if sys.platform == "win32" else lambda: None

@@ -1,4 +1,4 @@
-"""Threads of a broker that runs in somebody else's process, beside code that is debugged there."""
+"""Threads for a broker that runs inside another program, possibly under a debugger."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from threading import Thread
 
 
 class OwnThread(Thread):
-    """Ends with the process at the latest, and goes on while a debugger holds all others.
+    """A daemon thread that keeps running while a debugger suspends the others.
 
-    Debuggers made of pydevd (PyCharm, VS Code) stop each thread whose code they follow, and go by this name.
+    Debuggers based on pydevd (PyCharm, VS Code) suspend every thread that they trace, and `pydev_do_not_trace` opts
+    out.
     """
 
     pydev_do_not_trace = True

@@ -1,4 +1,4 @@
-"""Waiting in a task for a socket that a poller watches."""
+"""Lets a task wait for a socket that a poller watches."""
 
 from __future__ import annotations
 
@@ -8,21 +8,23 @@ from pykbroker.machine.poller import Poller
 
 
 class Readiness:
-    """Waits until something has happened on a socket that nobody else watches. `leave` ends that."""
+    """Registers a socket with the poller until `close`, and waits for its events. The socket must not be registered
+    already.
+    """
 
-    def __init__(self, poller: Poller, number: int) -> None:
-        self._poller, self._number = poller, number
-        self._news = trio.Event()
-        poller.add(number, self._hear)
+    def __init__(self, poller: Poller, fd: int) -> None:
+        self._poller, self._fd = poller, fd
+        self._event = trio.Event()
+        poller.add(fd, self._on_ready)
 
-    def _hear(self, _ended: bool) -> bool:
-        self._news.set()
+    def _on_ready(self, _ended: bool) -> bool:
+        self._event.set()
         return False
 
     async def wait(self) -> None:
-        """Returns at once if something has happened since the last time. Whoever waits looks first, and again afterwards."""
-        await self._news.wait()
-        self._news = trio.Event()
+        """Wait for an event, or return at once if one occurred since the last call. Check the socket before and after."""
+        await self._event.wait()
+        self._event = trio.Event()
 
     def leave(self) -> None:
-        self._poller.remove(self._number)
+        self._poller.remove(self._fd)

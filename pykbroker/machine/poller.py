@@ -1,28 +1,29 @@
-"""Who is ready: calls back when a socket can be read or written.
+"""Calls back when a socket becomes readable or writable. Kafka counterpart: Selector.
 
-Trio waits for one socket per task, and pays a task switch and an epoll_ctl for each wait. A broker's requests are
-mostly answered at once, so here one task watches all sockets: it has an epoll of its own, edge-triggered, into which a
-socket is put once and for all, and Trio only waits for that epoll to have anything. Where there is no epoll (macOS and
-Windows), task_poller.py does the same with one task per socket; slower, but nobody notices another difference.
+Trio waits for one socket per task, and each wait costs a task switch and an epoll_ctl. Most requests are handled
+immediately, so here one task watches all sockets. It has its own edge-triggered epoll, in which each socket is
+registered once, and Trio waits only for that epoll. On systems without epoll (macOS and Windows), task_poller.py
+provides the same behavior, more slowly, with one task per socket.
 
-Fairness. Whoever is served gives way after a millisecond at the latest (OnReady), and waits behind those that have become
-ready meanwhile: who asks one thing at a time is answered between the pieces of one that asks thousands. Other tasks have
-their turn after a millisecond too, if one is ready.
+Fairness. A callback (`OnReady`) yields after a millisecond at most, and then queues after the sockets that became ready
+in the meantime. So a client with one request at a time is served between the slices of a client that pipelines
+thousands. Other tasks that are ready also run after about a millisecond.
 
-Thousands may come, or go, at the same moment. Whoever is being served does not wait for all of them: those that say their
-first word, or have ended their stream, are called a few at a time, as many as the others or PASSING_AT_ONCE. (Kafka's
-processors take up 20 new connections a round for the same reason.)
+Connection storms. Thousands of clients can connect or disconnect at once, and established connections must not wait for
+all of them. So sockets with their first data or with the end of their stream are served a few per round: as many as
+there are other ready sockets, and at least MIN_CHURN_PER_ROUND. Kafka's processors take 20 new connections per round
+for the same reason.
 
-Those who are ready at the same moment get their answers together, behind the last of them or after a millisecond: code that
-runs again at once is still in the processor's caches, and whoever has asked by several connections wakes up once for all
-answers (`after_others`; measured with 50 connections: an eighth of the processor time).
+Batched responses. Sockets that are ready together send their responses together, after the last of them was served or
+after a millisecond (`Poller.defer`). The code then stays in the CPU's caches, and a client with several connections
+wakes up once for all responses. With 50 connections, this saves an eighth of the CPU time.
 
-A client that waits for each answer before it asks again comes back within some hundred microseconds. Going through Trio's
-loop for each of its requests would cost more than the request (48 us for a bare checkpoint, measured). So while no other
-task can run, this one stays in its own epoll: after work for up to LINGER_S, and for LONGEST_TURN_MS together. By so much
-it may delay deadlines, signals and answers from worker threads; never a task that is ready. Where no other task has run
-since its last turn it stays for ALONE_LINGER_S: librdkafka waits a whole millisecond in each transaction, and to wake up
-just before that for nothing costs about a tenth of the transaction.
+Lingering. A client that waits for each response sends its next request within a few hundred microseconds. Going through
+Trio's loop each time would cost more than the request itself (48 us for a bare checkpoint). So while no other task can
+run, the poller blocks in its own epoll, for up to LINGER_S at a time and MAX_TURN_MS in total. It can delay deadlines,
+signals and results of worker threads by that much, but never a task that is ready. If no other task has run since its
+last turn, it lingers for ALONE_LINGER_S: librdkafka pauses for a full millisecond in each transaction, and a useless
+wakeup just before that pause ends costs about a tenth of the transaction.
 """
 
 from __future__ import annotations
@@ -40,12 +41,12 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-BUG = "a bug in what serves a socket"
+CALLBACK_FAILED = "Unexpected error while handling a socket"
 
 LINGER_S, ALONE_LINGER_S = 0.001, 0.002
-TURN_MS = 2  # of a clock that counts whole ones: 1.5 in the mean
-LONGEST_TURN_MS = 4
-PASSING_AT_ONCE = 8
+TURN_MS = 2  # The clock counts whole milliseconds, so this is 1.5 ms on average.
+MAX_TURN_MS = 4
+MIN_CHURN_PER_ROUND = 8
 if sys.platform == "linux":
     epoll = select.epoll
     READABLE = select.EPOLLIN
@@ -56,46 +57,50 @@ else:
     READABLE = EVENTS = ENDED = 0
 
 OnReady = Callable[[bool], bool]
-"""Does what can be done without waiting, for about a millisecond. Given True: the other side has ended the stream, so
-nothing will announce what is still to be read. Returns True: there is more to do, but it is others' turn."""
+"""Does about a millisecond of non-blocking work, and returns True if it yields with work left.
+
+Its argument is True if the peer has ended the stream. No further event will then announce the unread data.
+"""
 
 Afterwards = Callable[[], None]
-"""What waits for others (`after_others`), some of whom wait for it in turn: it does what is short, and no more."""
+"""A callback for `Poller.defer`. It must be short, because other deferred callbacks wait for it."""
 
 
 class Poller(Protocol):
-    """Calls `on_ready` of the sockets given to it whenever they may have become readable or writable."""
+    """Calls each registered socket's `on_ready` whenever the socket may have become readable or writable."""
 
     def add(self, fd: int, on_ready: OnReady) -> None: ...
 
     def remove(self, fd: int) -> None:
-        """Before the socket is closed."""
+        """Stop watching a socket. Call it before the socket is closed."""
 
     def again(self, fd: int) -> None:
-        """There is more to do behind this socket, though nothing new has happened on it."""
+        """Call the socket's `on_ready` again, even without a new event."""
 
     def after_others(self, call: Afterwards) -> bool:
-        """Calls it when those who are ready at this moment have been served, a millisecond later at the latest; False if
-        nobody else is, and then it is not called.
+        """Run `call` after the other ready sockets were served, within a millisecond.
+
+        If no other socket is ready, return False and do not run it.
         """
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Serve the sockets until cancelled."""
 
 
 def called(on_ready: OnReady, ended: bool = False) -> bool:
-    """A bug behind one socket must not end the task of all."""
+    """Call `on_ready` and log any exception, so that a bug in one connection does not stop the poller."""
     try:
         return on_ready(ended)
     except Exception:
-        logger.exception(BUG)
+        logger.exception(CALLBACK_FAILED)
         return False
 
 
-class Runnable(trio.abc.Instrument):
-    """Which tasks Trio would run next. (`current_statistics` tells their number too, for 10 us a look.)
+class RunnableTasks(trio.abc.Instrument):
+    """Tracks the tasks that Trio would run next. Trio's `current_statistics` also counts them, but takes 10 us per
+    call.
 
-    steps: how often any task has run since the poller's last turn began.
+    `steps` counts the task steps since the poller's last turn began.
     """
 
     def __init__(self) -> None:
@@ -111,21 +116,21 @@ class Runnable(trio.abc.Instrument):
 
 
 class EpollPoller:
-    """One task for all sockets."""
+    """A `Poller` that serves all sockets in one task."""
 
     def __init__(self, clock: Clock) -> None:
         self._now_ms = clock.monotonic_ms
         self._epoll = epoll()
         self._watched: dict[int, OnReady] = {}
-        # Those whose first word has come, and who are none of the following.
-        self._settled: dict[int, OnReady] = {}
-        self._runnable = Runnable()
+        # Sockets that have received their first data, and are neither in `_unfinished` nor in `_churn`.
+        self._established: dict[int, OnReady] = {}
+        self._runnable = RunnableTasks()
         self._linger_s = LINGER_S
-        self._ready: Iterator[tuple[int, OnReady, bool]] = iter(())  # a turn may end in the middle
-        self._after_others: list[Afterwards] | None = None  # None unless several are being served
-        # Who stands behind them in that order, and what epoll has said since:
-        self._unfinished: dict[int, int] = {}  # who gave way
-        self._passing: dict[int, int] = {}  # who comes or goes
+        self._ready: Iterator[tuple[int, OnReady, bool]] = iter(())  # A turn can end in the middle of it.
+        self._deferred: list[Afterwards] | None = None  # None unless several sockets are being served.
+        # Two FIFO queues that are served after `_ready`. Each maps a socket to its events since it was queued.
+        self._unfinished: dict[int, int] = {}  # Sockets that yielded with work left.
+        self._churn: dict[int, int] = {}  # Sockets that are new or have ended their stream.
 
     def add(self, fd: int, on_ready: OnReady) -> None:
         self._watched[fd] = on_ready
@@ -133,20 +138,20 @@ class EpollPoller:
 
     def remove(self, fd: int) -> None:
         if self._watched.pop(fd, None) is not None:
-            self._settled.pop(fd, None)
+            self._established.pop(fd, None)
             self._unfinished.pop(fd, None)
-            self._passing.pop(fd, None)
+            self._churn.pop(fd, None)
             if not self._epoll.closed:
                 self._epoll.unregister(fd)
 
     def again(self, fd: int) -> None:
         if fd in self._watched:
-            self._epoll.modify(fd, EVENTS)  # has the epoll tell anew what the socket is ready for
+            self._epoll.modify(fd, EVENTS)  # Makes epoll report the socket's state again.
 
     def after_others(self, call: Afterwards) -> bool:
-        if self._after_others is None:
+        if self._deferred is None:
             return False
-        self._after_others.append(call)
+        self._deferred.append(call)
         return True
 
     async def run(self) -> None:
@@ -164,70 +169,71 @@ class EpollPoller:
             self._epoll.close()
 
     def _turn(self) -> bool:
-        """Serve who is ready until nobody is, or until it is other tasks' turn; True if there may be somebody still."""
-        now_ms, others, unfinished = self._now_ms, self._runnable.tasks, self._unfinished
-        begin = latest = now_ms()
-        self._after_others = []
+        """Serve ready sockets until none is left or other tasks must run. Return True if some may be left."""
+        now_ms, runnable_tasks, unfinished = self._now_ms, self._runnable.tasks, self._unfinished
+        started_ms = slice_ms = now_ms()
+        self._deferred = []
         while True:
             try:
                 for fd, on_ready, ended in self._ready:
                     if on_ready(ended) and self._watched.get(fd) is on_ready:
                         unfinished[fd] = 0
-                        self._settled.pop(fd, None)
+                        self._established.pop(fd, None)
                     now = now_ms()
-                    if now != latest:
-                        self._call_those_after()
-                        if now - begin >= (TURN_MS if others else LONGEST_TURN_MS):
+                    if now != slice_ms:
+                        self._run_deferred()
+                        if now - started_ms >= (TURN_MS if runnable_tasks else MAX_TURN_MS):
                             return True
-                        latest, self._after_others = now, []
-            except Exception:  # as in `called`, but once for all
-                logger.exception(BUG)
-                continue  # with those behind it
-            self._call_those_after()
-            ready = self._look()
+                        slice_ms, self._deferred = now, []
+            except Exception:  # As in `call_guarded`, but with one `try` for all sockets.
+                logger.exception(CALLBACK_FAILED)
+                continue  # Resumes with the next socket.
+            self._run_deferred()
+            ready = self._poll()
             if not ready:
                 return False
             self._ready = iter(ready)
             if len(ready) > 1:
-                self._after_others = []
+                self._deferred = []
 
-    def _call_those_after(self) -> None:
-        calls, self._after_others = self._after_others, None
+    def _run_deferred(self) -> None:
+        calls, self._deferred = self._deferred, None
         for call in calls or ():
             try:
                 call()
-            except Exception:  # the others are to have their answers
-                logger.exception("a bug in what answers behind others")
+            except Exception:  # The other sockets must still send their responses.
+                logger.exception("Unexpected error while sending a deferred response")
 
-    def _look(self) -> list[tuple[int, OnReady, bool]]:
-        """Who has become ready, and whether they have ended their stream.
+    def _poll(self) -> list[tuple[int, OnReady, bool]]:
+        """Return the next round of sockets, each with its callback and whether its stream has ended.
 
-        Behind them come some of those that pass and one of those that gave way; the others of these keep their places.
+        The ready established sockets come first, then some from `_churn`, and then one from `_unfinished`.
         """
-        settled, unfinished, passing = self._settled, self._unfinished, self._passing
-        at_once = unfinished or passing or self._runnable.tasks
+        established, unfinished, churn = self._established, self._unfinished, self._churn
+        has_work = unfinished or churn or self._runnable.tasks
         ready = []
-        for fd, events in self._epoll.poll(0 if at_once else self._linger_s):
-            on_ready = settled.get(fd)
+        for fd, events in self._epoll.poll(0 if has_work else self._linger_s):
+            on_ready = established.get(fd)
             if on_ready is not None and not events & ENDED:
                 ready.append((fd, on_ready, False))
             elif fd in unfinished:
                 unfinished[fd] |= events
             elif fd in self._watched:
-                passing[fd] = passing.get(fd, 0) | events
-                settled.pop(fd, None)
-        if passing:
-            for fd in list(islice(passing, max(PASSING_AT_ONCE, len(ready)))):
-                ready.append(self._back(fd, passing))
+                churn[fd] = churn.get(fd, 0) | events
+                established.pop(fd, None)
+        if churn:
+            for fd in list(islice(churn, max(MIN_CHURN_PER_ROUND, len(ready)))):
+                ready.append(self._dequeue(fd, churn))
         if unfinished:
-            ready.append(self._back(next(iter(unfinished)), unfinished))
+            ready.append(self._dequeue(next(iter(unfinished)), unfinished))
         return ready
 
-    def _back(self, fd: int, left: dict[int, int]) -> tuple[int, OnReady, bool]:
-        """One of those that stood behind, as in `_look`."""
-        events, on_ready = left.pop(fd), self._watched[fd]
-        if events & READABLE or left is self._unfinished:  # and not only that it could be written to
-            self._settled[fd] = on_ready
+    def _dequeue(self, fd: int, queue: dict[int, int]) -> tuple[int, OnReady, bool]:
+        """Remove a socket from one of the two queues, and return its entry for `_poll`."""
+        events, on_ready = queue.pop(fd), self._watched[fd]
+        # A socket that is only writable still counts as new.
+        if events & READABLE or queue is self._unfinished:
+            self._established[fd] = on_ready
         return fd, on_ready, events & ENDED != 0
 
 

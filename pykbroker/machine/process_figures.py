@@ -1,4 +1,4 @@
-"""What the system knows of this process: memory, files, disk, processor. Linux tells it in /proc; others tell less."""
+"""Memory, file, disk and CPU statistics of this process. Linux provides them in /proc; other systems provide fewer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KIB = 1024
 
 
 class ProcessFigures(NamedTuple):
-    """disk_read, disk_written: bytes that really went to or came from a disk. What is None the system does not tell."""
+    """`disk_read` and `disk_written` count bytes of actual disk I/O. A value is None if the system does not report it."""
 
     cpu_s: float
     threads: int
@@ -30,8 +30,8 @@ class ProcessFigures(NamedTuple):
 
 
 def process_figures() -> ProcessFigures:
-    """As they are now. With very many open files this takes some milliseconds."""
-    memory, disk = fields_of(f"{PROC}/status"), fields_of(f"{PROC}/io")
+    """Return the current statistics. With very many open files this takes several milliseconds."""
+    memory, disk = read_proc_fields(f"{PROC}/status"), read_proc_fields(f"{PROC}/io")
     open_files = None
     with suppress(OSError):
         open_files = len(os.listdir(f"{PROC}/fd"))
@@ -46,55 +46,55 @@ def process_figures() -> ProcessFigures:
     )
 
 
-def fields_of(path: str) -> Mapping[str, int]:
-    """The numbers in a file of lines such as `VmRSS: 1234 kB`; none if it cannot be read."""
-    found: dict[str, int] = {}
+def read_proc_fields(path: str) -> Mapping[str, int]:
+    """Parse a file of lines such as `VmRSS: 1234 kB`. Return an empty mapping if it cannot be read."""
+    fields: dict[str, int] = {}
     with suppress(OSError), open(path) as lines:
         for line in lines:
             name, _, rest = line.partition(":")
             number = rest.split()[:1]
             if number and number[0].isdecimal():
-                found[name] = int(number[0])
-    return found
+                fields[name] = int(number[0])
+    return fields
 
 
 class Idleness:
-    """Which part of its time this thread has rested: between two looks, which are at least a second apart."""
+    """Measures the fraction of time that a thread is idle, over intervals of at least one second."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._seen = clock.monotonic_ms(), time.thread_time()
-        self._part = 1.0
+        self._last_sample = clock.monotonic_ms(), time.thread_time()
+        self._idle_fraction = 1.0
 
     def part(self) -> float:
-        """From 0 to 1. To be asked in the thread that is meant."""
-        now_ms, worked_s = self._clock.monotonic_ms(), time.thread_time()
-        before_ms, before_s = self._seen
+        """Return the idle fraction, from 0 to 1. Call it in the thread that is measured."""
+        now_ms, thread_cpu_s = self._clock.monotonic_ms(), time.thread_time()
+        before_ms, before_s = self._last_sample
         if now_ms - before_ms >= 1000:
-            worked = (worked_s - before_s) / ((now_ms - before_ms) / 1000)
-            self._part = min(1.0, max(0.0, 1 - worked))
-            self._seen = now_ms, worked_s
-        return self._part
+            busy_fraction = (thread_cpu_s - before_s) / ((now_ms - before_ms) / 1000)
+            self._idle_fraction = min(1.0, max(0.0, 1 - busy_fraction))
+            self._last_sample = now_ms, thread_cpu_s
+        return self._idle_fraction
 
 
 class CollectorTimes:
-    """How often Python's garbage collector has run since `watch`, and for how long."""
+    """Counts the runs of Python's garbage collector, and their duration, between `start` and `stop`."""
 
     def __init__(self, clock: Clock) -> None:
         self._work_ns = clock.work_ns
-        self._began_ns = 0
+        self._started_ns = 0
         self.runs = 0
         self.ns = 0
 
     def watch(self) -> None:
-        gc.callbacks.append(self._hear)
+        gc.callbacks.append(self._on_collection)
 
     def leave(self) -> None:
-        gc.callbacks.remove(self._hear)
+        gc.callbacks.remove(self._on_collection)
 
-    def _hear(self, phase: str, _info: object) -> None:
+    def _on_collection(self, phase: str, _info: object) -> None:
         if phase == "start":
-            self._began_ns = self._work_ns()
+            self._started_ns = self._work_ns()
         else:
             self.runs += 1
-            self.ns += self._work_ns() - self._began_ns
+            self.ns += self._work_ns() - self._started_ns

@@ -1,8 +1,7 @@
-"""Programs that somebody names by a command line: its words as the shells of this system take them, and how a program ends
-together with all that it has started.
+"""Splits and quotes command lines for this platform, and stops a program together with all of its child processes.
 
-    process = subprocess.Popen(words_of(line), **APART)
-    group = ProcessGroup(process)
+process = subprocess.Popen(split_command(line), **NEW_PROCESS_GROUP)
+group = ProcessGroup(process)
 """
 
 from __future__ import annotations
@@ -19,22 +18,22 @@ if sys.platform == "win32":
     from pykbroker.windows.programs import APART, ProcessGroup, is_running, words_of
 else:
     APART: dict[str, Any] = {"start_new_session": True}
-    """For the `Popen` of a program that is to have a group."""
+    """The `Popen` arguments that give a program its own process group."""
 
     words_of = shlex.split
 
     class ProcessGroup:
-        """A program, and what it has started: a script may leave its broker running."""
+        """A program and the processes that it started. A script, for example, may exit and leave its broker running."""
 
         def __init__(self, process: subprocess.Popen[bytes]) -> None:
             self._id = process.pid
 
         def ask_to_end(self) -> None:
-            """Each of them; on Windows by Ctrl-Break, and where there is no console, they are killed."""
+            """Request that all processes exit. Windows sends Ctrl-Break, or kills them if there is no console."""
             self._send(signal.SIGTERM)
 
         def kill(self) -> bool:
-            """Whether any was left."""
+            """Kill all processes, and return whether any were left."""
             return self._send(signal.SIGKILL)
 
         def _send(self, number: int) -> bool:
@@ -45,12 +44,12 @@ else:
             return True
 
     def is_running(process_id: int) -> bool:
-        """Whoever has started it."""
+        """Return whether a process exists. It need not be a child of this one."""
         try:
             os.kill(process_id, 0)
         except ProcessLookupError:
             return False
-        except PermissionError:  # it is another user's
+        except PermissionError:  # It belongs to another user.
             return True
         return True
 
@@ -61,7 +60,7 @@ NEEDS_NO_QUOTES = re.compile(r"[\w.:\\/+-]+")
 
 
 def quoted(word: str) -> str:
-    """As shells take it: those of Windows know no single quotes."""
+    """Quote an argument for this platform's shells. Those of Windows do not support single quotes."""
     if sys.platform != "win32":
         return shlex.quote(word)
     return word if NEEDS_NO_QUOTES.fullmatch(word) else '"' + word.replace('"', '\\"') + '"'

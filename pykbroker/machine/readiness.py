@@ -1,4 +1,4 @@
-"""`select.poll` for sockets, also on Windows. (`select.select` ends at the 1,024th descriptor.)"""
+"""`select.poll` for sockets, including on Windows. `select.select` fails from descriptor 1,024 on."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ else:
     import select
     from select import POLLHUP, POLLIN, POLLOUT, poll
 
-    POLLRDHUP: int = getattr(select, "POLLRDHUP", 0)  # Linux has it
+    POLLRDHUP: int = getattr(select, "POLLRDHUP", 0)  # Linux only.
 
 __all__ = ["POLLIN", "POLLOUT", "poll", "readiness"]
 
 
 class Ready(NamedTuple):
-    """to_read: a read would not wait. has_ended: the other side sends no more; there may be something to read still."""
+    """`is_readable`: a read would not block. `has_ended`: the peer sends no more, although unread data may remain."""
 
     to_read: bool
     has_ended: bool
 
 
 def readiness(fd: int) -> Ready:
-    """Of a socket, as it is now."""
-    waiting = poll()
-    waiting.register(fd, POLLIN | POLLRDHUP)
-    events = sum(events for _, events in waiting.poll(0))
+    """Return a socket's current state without blocking."""
+    poller = poll()
+    poller.register(fd, POLLIN | POLLRDHUP)
+    events = sum(events for _, events in poller.poll(0))
     return Ready(events != 0, bool(events & (POLLRDHUP | POLLHUP)))

@@ -1,29 +1,29 @@
-"""Why a certificate is refused, and what helps: by the numbers that OpenSSL has for it (X509_V_ERR_...)."""
+"""Explains why a certificate was rejected and how to fix that, by OpenSSL's error number (X509_V_ERR_...)."""
 
 from __future__ import annotations
 
 import ssl
 
-UNKNOWN = "who has signed it has to be in the trust store, ssl.truststore.location"
-OTHER_HOST = "it has to name the host by which it was reached, among its subject alternative names"
-OLD = "its key, or its authority's, is too short, or it is signed with SHA-1: make one of 2,048 bits or more with SHA-256"
+UNTRUSTED = "add its issuer to the trust store (ssl.truststore.location)"
+HOST_MISMATCH = "its subject alternative names must include the host name that was used to connect"
+WEAK = "its key or its CA's key is too short, or it is signed with SHA-1; use at least 2,048 bits and SHA-256"
 ADVICE = {
-    9: "look at the clocks",
-    10: "it needs a new one",
-    18: UNKNOWN,
-    19: UNKNOWN,
-    20: UNKNOWN,
-    21: UNKNOWN,
-    26: "it was made for another purpose: its extended key usage has to have clientAuth, and serverAuth for a broker",
-    62: OTHER_HOST,
-    64: OTHER_HOST,
-    66: OLD,
-    67: OLD,
-    68: OLD,
+    9: "check the clocks of both hosts",
+    10: "renew it",
+    18: UNTRUSTED,
+    19: UNTRUSTED,
+    20: UNTRUSTED,
+    21: UNTRUSTED,
+    26: "its extended key usage must include clientAuth, and also serverAuth for a broker",
+    62: HOST_MISMATCH,
+    64: HOST_MISMATCH,
+    66: WEAK,
+    67: WEAK,
+    68: WEAK,
 }
 
 
 def refusal(error: ssl.SSLCertVerificationError) -> str:
-    """In a sentence about whoever has shown it."""
+    """Return a clause about the peer that presented the certificate."""
     advice = ADVICE.get(error.verify_code)
-    return f"its certificate is refused: {error.verify_message}{f'; {advice}' if advice else ''}"
+    return f"its certificate was rejected: {error.verify_message}{f'; {advice}' if advice else ''}"

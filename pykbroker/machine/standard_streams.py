@@ -1,4 +1,4 @@
-"""Standard input and output, as far as systems differ in how they tell what happens there."""
+"""The operations on standard input and output that differ between platforms."""
 
 from __future__ import annotations
 
@@ -7,26 +7,26 @@ import select
 import sys
 from collections.abc import Callable
 
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 
 if sys.platform == "win32":
     from pykbroker.windows.streams import has_reader, inherited, reading_meanwhile, typed
 else:
 
-    def reading_meanwhile(meanwhile: Callable[[], None]) -> Callable[[int], bytes]:
-        """Reads what there is in standard input. While there is nothing, it calls `meanwhile` again and again."""
+    def reading_meanwhile(on_idle: Callable[[], None]) -> Callable[[int], bytes]:
+        """Return a function that reads from standard input, and calls `on_idle` periodically while it waits for data."""
         fd = sys.stdin.fileno()
 
-        def read(most: int) -> bytes:
-            while not select.select([fd], [], [], LOOK_S)[0]:
-                meanwhile()
-            return os.read(fd, most)
+        def read(max_bytes: int) -> bytes:
+            while not select.select([fd], [], [], POLL_INTERVAL_S)[0]:
+                on_idle()
+            return os.read(fd, max_bytes)
 
         return read
 
     async def typed() -> bytes:
-        """What somebody types; b"" at the end, and at once if standard input is a file."""
-        import trio  # most commands do without
+        """Read what the user types. Return b"" at the end of the input, or immediately if standard input is a file."""
+        import trio  # Imported late, because most commands do not need it.
 
         try:
             await trio.lowlevel.wait_readable(sys.stdin.fileno())
@@ -35,11 +35,11 @@ else:
         return os.read(sys.stdin.fileno(), 4096)
 
     def inherited(number: int) -> int:
-        """The descriptor that whoever started this process means by a number: on Windows that of a handle."""
+        """Return the descriptor for a number that the parent process passed. On Windows, that number is a handle."""
         return number
 
     def has_reader(fd: int) -> bool:
-        """Whether somebody may still read what is written there. A pipe does not tell it while nothing is written."""
+        """Return whether a pipe still has a reader, without writing to it."""
         output = select.poll()
         output.register(fd, 0)
         return not any(event & select.POLLERR for _, event in output.poll(0))

@@ -1,10 +1,10 @@
-"""A poller for systems without epoll: one task for each socket.
+"""A poller for systems without epoll, with one task per socket.
 
-A task costs nothing while nothing happens on its socket. Nobody tells it that a send did not fit, so the transport does
-(`FULL`): only then it waits until the socket takes more.
+A task costs nothing while its socket is idle. It waits for writability only after the transport has reported a full
+send buffer (`SEND_BLOCKED_CALLBACKS`).
 
-What is left unread, as on a connection whose request is waited for, would be announced again and again. So the task looks
-at it after pauses, which become longer. Once the end of its stream was told, nothing more can come, and the task rests.
+Unread data, such as a request that waits for the previous one, would wake the task continuously. So the task then polls
+with a growing pause. After it has reported the end of the stream, no more data can arrive, and it stops polling.
 """
 
 from __future__ import annotations
@@ -18,34 +18,34 @@ from pykbroker.machine.poller import Afterwards, OnReady, called
 from pykbroker.machine.readiness import readiness
 from pykbroker.machine.transport import FULL
 
-SHORTEST_PAUSE_S = 0.002
-LONGEST_PAUSE_S = 0.032
+MIN_PAUSE_S = 0.002
+MAX_PAUSE_S = 0.032
 
 
-class Watched:
-    """One socket. has_news: it is to be called although nothing has happened. is_full: it did not take all that was sent."""
+class SocketState:
+    """The state of one socket. `is_scheduled` requests a callback without an event, and `is_full` a wait for writability."""
 
-    __slots__ = ("has_news", "is_full", "on_ready", "waiting")
+    __slots__ = ("is_full", "is_scheduled", "on_ready", "waiting")
 
     def __init__(self, on_ready: OnReady) -> None:
         self.on_ready = on_ready
-        self.has_news = True  # as an epoll tells of each new socket
+        self.is_scheduled = True  # epoll also reports each new socket once.
         self.is_full = False
         self.waiting = trio.CancelScope()
 
     def again(self) -> None:
-        self.has_news = True
+        self.is_scheduled = True
         self.waiting.cancel()
 
-    def full(self) -> None:
+    def on_send_blocked(self) -> None:
         if not self.is_full:
             self.is_full = True
             self.waiting.cancel()
 
     async def wait(self, fd: int, pause_s: float) -> None:
-        """Until it is to be called. pause_s: for so long if something was left unread."""
+        """Wait until the callback is due. A nonzero `pause_s` replaces the wait for readability while data is unread."""
         with trio.CancelScope() as self.waiting:
-            if self.has_news:
+            if self.is_scheduled:
                 return
             if self.is_full:
                 await trio.lowlevel.wait_writable(fd)
@@ -56,20 +56,20 @@ class Watched:
 
 
 class TaskPoller:
-    """One task for each socket."""
+    """A `Poller` with one task per socket."""
 
     def __init__(self) -> None:
-        self._new, self._incoming = trio.open_memory_channel[tuple[int, Watched]](math.inf)
-        self._watched: dict[int, Watched] = {}
+        self._new, self._incoming = trio.open_memory_channel[tuple[int, SocketState]](math.inf)
+        self._watched: dict[int, SocketState] = {}
 
     def add(self, fd: int, on_ready: OnReady) -> None:
-        each = self._watched[fd] = Watched(on_ready)
-        FULL[fd] = each.full
-        self._new.send_nowait((fd, each))
+        state = self._watched[fd] = SocketState(on_ready)
+        FULL[fd] = state.on_send_blocked
+        self._new.send_nowait((fd, state))
 
     def remove(self, fd: int) -> None:
-        if (each := self._watched.pop(fd, None)) is not None:
-            each.waiting.cancel()
+        if (state := self._watched.pop(fd, None)) is not None:
+            state.waiting.cancel()
             del FULL[fd]
             trio.lowlevel.notify_closing(fd)
 
@@ -82,22 +82,22 @@ class TaskPoller:
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
-            async for fd, each in self._incoming:
-                nursery.start_soon(self._watch, fd, each)
+            async for fd, state in self._incoming:
+                nursery.start_soon(self._watch, fd, state)
 
-    async def _watch(self, fd: int, each: Watched) -> None:
+    async def _watch(self, fd: int, state: SocketState) -> None:
         pause_s = 0.0
-        while self._watched.get(fd) is each:
+        while self._watched.get(fd) is state:
             with suppress(trio.ClosedResourceError):
-                await each.wait(fd, pause_s)
+                await state.wait(fd, pause_s)
             has_more, has_ended = True, False
-            while has_more and self._watched.get(fd) is each:
-                each.has_news = each.is_full = False
+            while has_more and self._watched.get(fd) is state:
+                state.is_scheduled = state.is_full = False
                 has_ended = readiness(fd).has_ended
-                has_more = called(each.on_ready, has_ended)
+                has_more = called(state.on_ready, has_ended)
                 await trio.lowlevel.checkpoint()
             if has_ended:
                 pause_s = math.inf
-            elif self._watched.get(fd) is each:
-                is_left = readiness(fd).to_read
-                pause_s = min(max(2 * pause_s, SHORTEST_PAUSE_S), LONGEST_PAUSE_S) if is_left else 0.0
+            elif self._watched.get(fd) is state:
+                has_unread = readiness(fd).to_read
+                pause_s = min(max(2 * pause_s, MIN_PAUSE_S), MAX_PAUSE_S) if has_unread else 0.0

@@ -1,10 +1,10 @@
-"""What this process has from its system: as many open files as it grants, and the word that it is to end.
+"""Stop signals and the open file limit of the current process.
 
-That word is a signal, or comes from the console on Windows.
+On Windows, console events take the place of signals. The exit codes are:
 
-    SIGTERM   0     whoever stops services; on Windows Ctrl-Break, which is all that one program can send another there
+    SIGTERM   0     a service manager; on Windows Ctrl-Break, the only event that one program can send to another
     SIGINT    130   Ctrl-C
-    SIGHUP    129   the terminal is gone; on Windows a closed window, or the end of the session
+    SIGHUP    129   the terminal was closed; on Windows a closed window or the end of the session
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-OPEN_FILES_OF_MACOS = (245_760, 24_576, 10_240)
-"""What it may grant where it calls itself unlimited, and refuses that; it begins with 256."""
+MACOS_OPEN_FILE_LIMITS = (245_760, 24_576, 10_240)
+"""Limits to try on macOS, which starts at 256 and reports an unlimited hard limit, but rejects that value."""
 
-Tell = Callable[[int], object]
-"""Is given the exit code, at any time: from a handler of signals, or from another thread."""
+OnStop = Callable[[int], object]
+"""Receives the exit code. It can be called at any time, from a signal handler or from another thread."""
 
 if sys.platform == "win32":
     from pykbroker.windows.endings import endings_heard, endings_held_back, let_endings_through
@@ -31,25 +31,25 @@ else:
     EXIT_CODES = {signal.SIGTERM: 0, signal.SIGINT: 128 + signal.SIGINT, signal.SIGHUP: 128 + signal.SIGHUP}
 
     @contextmanager
-    def endings_heard(tell: Tell) -> Iterator[None]:
-        """Only in the main thread. SIGHUP does nothing if nohup turned it off."""
+    def endings_heard(notify: OnStop) -> Iterator[None]:
+        """Call `notify` for each stop signal. Use it in the main thread only. An ignored signal (nohup) stays ignored."""
 
-        def hear(number: int, _frame: object) -> None:
-            tell(EXIT_CODES[signal.Signals(number)])
+        def handle(number: int, _frame: object) -> None:
+            notify(EXIT_CODES[signal.Signals(number)])
 
         before = {number: signal.getsignal(number) for number in EXIT_CODES}
-        heard = [number for number, handler in before.items() if handler != signal.SIG_IGN]
-        for number in heard:
-            signal.signal(number, hear)
+        handled = [number for number, handler in before.items() if handler != signal.SIG_IGN]
+        for number in handled:
+            signal.signal(number, handle)
         try:
             yield
         finally:
-            for number in heard:
+            for number in handled:
                 signal.signal(number, before[number])
 
     @contextmanager
     def endings_held_back() -> Iterator[None]:
-        """They come when `let_endings_through` is called, or behind this."""
+        """Delay stop signals until `unblock_stop_signals` is called or the block ends."""
         signal.pthread_sigmask(signal.SIG_BLOCK, EXIT_CODES)
         try:
             yield
@@ -71,26 +71,29 @@ __all__ = [
 
 @contextmanager
 def awaited_end() -> Iterator[SimpleQueue[int]]:
-    """For a main thread without a loop: `get` waits for the exit code, which others may put there, too."""
-    # An Event would wait for itself if a signal came while it begins to wait.
-    ends: SimpleQueue[int] = SimpleQueue()
-    with endings_heard(ends.put):
-        yield ends
+    """Yield a queue that receives the exit code of a stop signal, for a main thread without an event loop.
+
+    Other threads may put an exit code there too.
+    """
+    # A threading.Event would deadlock if the signal arrived just as the thread starts to wait.
+    exit_codes: SimpleQueue[int] = SimpleQueue()
+    with endings_heard(exit_codes.put):
+        yield exit_codes
 
 
 def raise_open_files_limit() -> None:
-    """As many as the system grants: a thousand partitions and their clients need more than 1024."""
+    """Raise the open file limit as far as the system allows: a thousand partitions and their clients need more than 1024."""
     if sys.platform == "win32":
         return
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in (hard, *OPEN_FILES_OF_MACOS):
-        if soft == hard or 0 < wanted <= soft:
+    for limit in (hard, *MACOS_OPEN_FILE_LIMITS):
+        if soft == hard or 0 < limit <= soft:
             return
         with suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
             return
     logger.warning(
-        "the limit of open files stays at %d, which is enough for few clients and partitions", soft
+        "Cannot raise the open file limit above %d, which allows only few clients and partitions", soft
     )

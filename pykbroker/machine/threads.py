@@ -1,8 +1,8 @@
-"""Blocking work: whatever would hold up the event loop (fsync, recovery, compaction, deletion) is given to `Threads`.
+"""Runs work that would block the event loop, such as fsync, recovery, compaction and deletion.
 
-The machine's own are Trio's worker threads. In a memory world the work is done where it stands (pykbroker.testing), so
-that a run repeats exactly. So it is where the system grants no further thread: a broker at its limit of processes is slow
-for a while, loses nothing, and stops cleanly.
+`WorkerThreads` uses Trio's worker threads. A simulation runs the work inline (pykbroker.testing), so that it is
+deterministic. Work also runs inline when the system cannot start another thread: a broker at its process limit becomes
+slow, but loses nothing and still stops cleanly.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ Arguments = TypeVarTuple("Arguments")
 
 Done = Callable[[OSError | None], None]
 
-SIDE_BY_SIDE = 8  # fsyncs: from four on the disk answers them together, 7 times as fast as one by one
+MAX_PARALLEL_THREADS = 8  # A disk merges four or more concurrent fsyncs: 7 times as fast as one by one.
 
 
 class Threads(Protocol):
-    """Runs blocking functions off the loop."""
+    """Runs blocking functions outside the event loop."""
 
     async def run(
         self,
@@ -39,29 +39,29 @@ class Threads(Protocol):
         *arguments: *Arguments,
         limiter: trio.CapacityLimiter | None = None,
     ) -> T:
-        """Returns or raises what `work` does. It is not interrupted: who is cancelled waits for its end.
+        """Call `work` in a worker thread and return its result. A cancelled caller still waits until it has finished.
 
-        limiter: bounds how much of its kind runs at once; None: Trio's own bound, shared by all.
+        `limiter` limits the concurrency of this kind of work. The default is Trio's shared limiter.
         """
 
     async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
-        """Runs it on a loop of its own, so that it never waits for what is done on this one. Who is cancelled cancels it."""
+        """Run `main` on a separate event loop, so that this loop never delays it. Cancelling the caller cancels it."""
 
     def worker(self, poller: ReadinessPoller) -> Worker | None:
-        """A thread for short work, of whose end this poller hears. None: there is none, and `run` does as well."""
+        """Start a thread for short jobs that reports completions through `poller`. On None, the caller must use `run`."""
 
     def for_each(self, work: Callable[[T], object], items: Iterable[T]) -> None:
-        """Calls `work` with each of them, maybe side by side, and blocks until all have ended. It must not raise."""
+        """Call `work` for each item, possibly in parallel, and block until all are done. `work` must not raise."""
 
     def pause(self, seconds: float) -> None:
-        """Called by the work itself: holds it back for so long. Raises `trio.Cancelled` if nobody waits for it any more."""
+        """Sleep inside blocking work. Raise `trio.Cancelled` if the task that waits for the work was cancelled."""
 
 
 class WorkerThreads:
-    """Trio's worker threads."""
+    """`Threads` implemented with Trio's worker threads."""
 
     def __init__(self) -> None:
-        self._has_complained = False
+        self._has_logged_limit = False
 
     async def run(
         self,
@@ -69,83 +69,83 @@ class WorkerThreads:
         *arguments: *Arguments,
         limiter: trio.CapacityLimiter | None = None,
     ) -> T:
-        # Trio would carry a failure in a cycle of references. That keeps all that the work had in its hands, maybe many
-        # megabytes of a refused batch, until the collector comes.
+        # Trio would pass an exception on in a reference cycle. That would keep the work's data, possibly many megabytes
+        # of a rejected batch, alive until the next garbage collection.
         results: list[T] = []
         failures: list[Exception] = []
 
-        def begin() -> None:
+        def call() -> None:
             try:
                 results.append(work(*arguments))
             except Exception as error:
                 failures.append(error)
 
         try:
-            await trio.to_thread.run_sync(begin, limiter=limiter)
+            await trio.to_thread.run_sync(call, limiter=limiter)
         except RuntimeError as error:
-            self._complain(error)
-            begin()
+            self._log_thread_limit(error)
+            call()
         if failures:
             raise failures.pop()
         return results.pop()
 
     async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
-        apart = Apart(main)
+        other_loop = Apart(main)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(apart.end_with_this_loop)
+            nursery.start_soon(other_loop.forward_cancellation)
             try:
-                await trio.to_thread.run_sync(trio.run, apart.run, limiter=trio.CapacityLimiter(1))
+                await trio.to_thread.run_sync(trio.run, other_loop.run, limiter=trio.CapacityLimiter(1))
             except RuntimeError as error:
-                if apart.has_begun:
+                if other_loop.has_begun:
                     raise
-                self._complain(error)
+                self._log_thread_limit(error)
                 return await main()
             finally:
                 nursery.cancel_scope.cancel()
         await trio.lowlevel.checkpoint_if_cancelled()
-        return apart.results.pop()
+        return other_loop.results.pop()
 
     def worker(self, poller: ReadinessPoller) -> Worker | None:
         try:
             return Worker(poller)
         except RuntimeError as error:
-            self._complain(error)
+            self._log_thread_limit(error)
             return None
 
     def for_each(self, work: Callable[[T], object], items: Iterable[T]) -> None:
-        waiting = deque(items)
+        pending = deque(items)
 
-        def take() -> None:
+        def drain() -> None:
             while True:
                 try:
-                    item = waiting.popleft()
-                except IndexError:  # others have taken the last one
+                    item = pending.popleft()
+                except IndexError:  # Another thread took the last item.
                     return
                 work(item)
 
         helpers: list[OwnThread] = []
         try:
-            for _ in range(min(SIDE_BY_SIDE, len(waiting)) - 1):
-                helper = OwnThread(target=take, name="side by side")
+            for _ in range(min(MAX_PARALLEL_THREADS, len(pending)) - 1):
+                helper = OwnThread(target=drain, name="parallel worker")
                 helper.start()
                 helpers.append(helper)
         except RuntimeError as error:
-            self._complain(error)
-        take()
+            self._log_thread_limit(error)
+        drain()
         for helper in helpers:
             helper.join()
 
-    def _complain(self, error: RuntimeError) -> None:
-        if not self._has_complained:
-            self._has_complained = True
+    def _log_thread_limit(self, error: RuntimeError) -> None:
+        if not self._has_logged_limit:
+            self._has_logged_limit = True
             logger.error(
-                "the system grants no further thread (%s), and clients wait for what one would do: "
-                "raise the limit of processes (ulimit -u, pids_limit of a container)",
+                "Cannot start another thread (%s), so blocking work now delays clients; "
+                "raise the process limit (ulimit -u, or the container's pids_limit)",
                 error,
             )
 
     def pause(self, seconds: float) -> None:
-        if trio.lowlevel.in_trio_run():  # no thread was to be had
+        if trio.lowlevel.in_trio_run():  # The work runs inline, because no thread was available.
             return
         trio.from_thread.check_cancelled()
         if seconds > 0:
@@ -153,7 +153,7 @@ class WorkerThreads:
 
 
 class Apart(Generic[T]):
-    """What runs on a loop of its own, in another thread. results: has one when it has ended by itself."""
+    """An async function that runs on its own event loop in another thread. `results` receives its return value."""
 
     def __init__(self, main: Callable[[], Awaitable[T]]) -> None:
         self.results: list[T] = []
@@ -161,7 +161,7 @@ class Apart(Generic[T]):
         self._scope = trio.CancelScope()
         self._lock = Lock()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._is_over = False
+        self._is_cancelled = False
 
     @property
     def has_begun(self) -> bool:
@@ -170,25 +170,25 @@ class Apart(Generic[T]):
     async def run(self) -> None:
         with self._lock:
             self._token = trio.lowlevel.current_trio_token()
-            if self._is_over:
+            if self._is_cancelled:
                 self._scope.cancel()
         with self._scope:
             self.results.append(await self._main())
 
-    async def end_with_this_loop(self) -> None:
-        """Until cancelled; then the other one ends, too."""
+    async def forward_cancellation(self) -> None:
+        """Wait until cancelled, and then cancel the other loop too."""
         try:
             await trio.sleep_forever()
         finally:
             with self._lock:
-                self._is_over = True
+                self._is_cancelled = True
                 if self._token is not None:
                     with suppress(trio.RunFinishedError):
                         self._token.run_sync_soon(self._scope.cancel)
 
 
 class ReadinessPoller(Protocol):
-    """What a Worker needs of one (machine/poller.py)."""
+    """The methods of a `Poller` that a `Worker` needs."""
 
     def add(self, fd: int, on_ready: Callable[[bool], bool]) -> None: ...
 
@@ -196,37 +196,37 @@ class ReadinessPoller(Protocol):
 
 
 class Worker:
-    """One thread for short blocking work, the end of which the loop hears of through a poller, like of a client's request.
+    """A thread for short blocking jobs, whose completions reach the event loop through a poller, as requests do.
 
-    The way through Trio costs as much as a sync of the disk itself: 234 us of time and 153 of processor time for a function
-    that does nothing, against 84 and 40 here (2 cores).
+    Trio's worker threads cost as much as an fsync: an empty function takes 234 us of wall time and 153 us of CPU time
+    there, and 84 us and 40 us here (2 cores).
     """
 
     def __init__(self, poller: ReadinessPoller) -> None:
         self._jobs: SimpleQueue[tuple[Callable[[], None], Done] | None] = SimpleQueue()
-        self._ended: deque[tuple[Done, OSError | None]] = deque()
-        self._news, self._tell = socketpair()  # Windows cannot watch a pipe
-        self._news.setblocking(False)
-        self._tell.setblocking(False)
-        self._thread = OwnThread(target=self._work, name="worker")
+        self._completed: deque[tuple[Done, OSError | None]] = deque()
+        self._wakeup_receiver, self._wakeup_sender = socketpair()  # Windows cannot poll a pipe.
+        self._wakeup_receiver.setblocking(False)
+        self._wakeup_sender.setblocking(False)
+        self._thread = OwnThread(target=self._run_jobs, name="worker")
         self._thread.start()
         self._poller = poller
-        poller.add(self._news.fileno(), self._hear)
+        poller.add(self._wakeup_receiver.fileno(), self._run_callbacks)
 
     def start(self, work: Callable[[], None], done: Done) -> None:
-        """Has `work` done in the thread, and then calls `done` on the loop with its OSError, if it raised one."""
+        """Run `work` in the thread, and then call `done` on the event loop with its OSError or None."""
         self._jobs.put((work, done))
 
     def close(self) -> None:
-        """Returns when all work has ended, and whoever began it has been told."""
+        """Wait for all jobs, call their callbacks, and stop the thread."""
         self._jobs.put(None)
         self._thread.join()
-        self._hear(False)
-        self._poller.remove(self._news.fileno())
-        self._news.close()
-        self._tell.close()
+        self._run_callbacks(False)
+        self._poller.remove(self._wakeup_receiver.fileno())
+        self._wakeup_receiver.close()
+        self._wakeup_sender.close()
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
             work, done = job
             error = None
@@ -234,13 +234,13 @@ class Worker:
                 work()
             except OSError as failure:
                 error = failure
-            self._ended.append((done, error))
-            self._tell.send(b"\0")
+            self._completed.append((done, error))
+            self._wakeup_sender.send(b"\0")
 
-    def _hear(self, ended: bool) -> bool:
+    def _run_callbacks(self, ended: bool) -> bool:
         with suppress(BlockingIOError):
-            self._news.recv(4096)
-        while self._ended:
-            done, error = self._ended.popleft()
+            self._wakeup_receiver.recv(4096)
+        while self._completed:
+            done, error = self._completed.popleft()
             done(error)
         return False

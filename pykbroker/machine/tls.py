@@ -1,14 +1,16 @@
-"""TLS over memory buffers: a Transport on top of another one, and the handshake that comes before it.
+"""A TLS `Transport` on top of another transport, and its handshake. Kafka counterpart: SslTransportLayer.
 
-OpenSSL never sees a socket. What has come is put into one buffer, what is to go is taken out of the other, so TLS works over
-whatever is a `Transport`, and whoever holds the result notices nothing of it.
+OpenSSL works on two memory buffers and never sees a socket, so TLS runs over any `Transport` and is transparent to its
+user.
 
-Two rules of the poller hold through this layer (server/net/connection.py). A short read says that nothing is left: so
-`receive` goes on until the transport below is empty, and what OpenSSL has decrypted is never kept back. And whoever was told
-that nothing more fits is called when something does: so `send` says 0 until all that it has encrypted is gone, and
-counts the bytes then. Until then the caller has to give the same bytes again, first, as everybody does who waits for room.
+This layer preserves two rules on which the edge-triggered poller depends (server/net/connection.py):
 
-A handshake computes for a millisecond or more, which is why each of its steps is done in a worker thread.
+1. A short read means that no data is left. So `receive` continues until the underlying transport is empty, and never
+   holds back decrypted data.
+2. After a send that did not fit, the caller is notified when there is room. So `send` returns 0 until everything that
+   it has encrypted is sent, and counts those bytes only then. Until then, the caller must offer the same bytes again.
+
+A handshake takes a millisecond of CPU time or more, so each of its steps runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -22,22 +24,22 @@ from pykbroker.machine.polled_stream import Readiness
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Buffer, Stored, Transport
 
-RECEIVE_BYTES = 64 * 1024  # of one read from the transport below
-PIECE_BYTES = 128 * 1024  # that are encrypted at once: about what the kernel takes
+RECEIVE_BYTES = 64 * 1024  # Per read from the underlying transport.
+MAX_ENCRYPT_BYTES = 128 * 1024  # Encrypted at once; about what the kernel accepts.
 Compute = Callable[[Callable[[], bool]], Awaitable[bool]]
-"""Does it in a worker thread."""
+"""Runs a handshake step in a worker thread."""
 
-HELLO = b"\x16\x03"  # how a client begins that speaks TLS
+HELLO = b"\x16\x03"  # The first bytes of a TLS ClientHello.
 
 
 class TlsTransport:
-    """A byte stream to a peer with whom the handshake is over. `tls` tells what was agreed on."""
+    """An encrypted byte stream. `tls` has the negotiated parameters."""
 
     __slots__ = (
-        "_begun",
-        "_below",
+        "_encrypted_count",
         "_incoming",
         "_outgoing",
+        "_underlying",
         "_unsent",
         "local_host",
         "local_port",
@@ -52,29 +54,29 @@ class TlsTransport:
         self.tls = tls
         self.peer_host, self.peer_port = below.peer_host, below.peer_port
         self.local_host, self.local_port = below.local_host, below.local_port
-        self._below = below
+        self._underlying = below
         self._incoming, self._outgoing = incoming, outgoing
-        self._unsent = memoryview(b"")  # taken out of _outgoing
-        self._begun = 0  # bytes of the caller's that are encrypted and not counted yet
+        self._unsent = memoryview(b"")  # Encrypted bytes that were taken from `_outgoing`.
+        self._encrypted_count = 0  # The caller's bytes that are encrypted but not yet reported as sent.
 
     def receive(self, limit: int) -> bytes | None:
         pieces: list[bytes] = []
         missing = limit
-        is_last = False
+        is_drained = False
         while missing:
             try:
                 piece = self.tls.read(missing)
             except ssl.SSLWantReadError:
-                if is_last and pieces:
+                if is_drained and pieces:
                     break
                 count = self.take_in()
                 if count is None:
                     if not pieces:
                         return None
                     break
-                is_last = count < RECEIVE_BYTES
+                is_drained = count < RECEIVE_BYTES
                 continue
-            except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # many end the stream without TLS's farewell
+            except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # Many peers omit close_notify.
                 piece = b""
             if not piece:
                 break
@@ -90,10 +92,10 @@ class TlsTransport:
         return len(data)
 
     def take_in(self) -> int | None:
-        """Has OpenSSL get what has come; how many bytes, 0 at the end of the stream, None if nothing is there yet."""
-        if self._outgoing.pending or self._unsent:  # an answer of TLS's own
+        """Pass received data to OpenSSL. Return its length, 0 at the end of the stream, or None if none is available yet."""
+        if self._outgoing.pending or self._unsent:  # TLS itself has something to send.
             self.flush()
-        data = self._below.receive(RECEIVE_BYTES)
+        data = self._underlying.receive(RECEIVE_BYTES)
         if data:
             self._incoming.write(data)
         elif data is not None:
@@ -101,45 +103,45 @@ class TlsTransport:
         return None if data is None else len(data)
 
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
-        if not self._begun:
+        if not self._encrypted_count:
             if not self.flush():
                 return 0
             data: Buffer = buffers[0] if len(buffers) == 1 else b"".join(buffers)
-            if size > PIECE_BYTES:
-                data = memoryview(data)[:PIECE_BYTES]
-            self._begun = self.tls.write(data)
+            if size > MAX_ENCRYPT_BYTES:
+                data = memoryview(data)[:MAX_ENCRYPT_BYTES]
+            self._encrypted_count = self.tls.write(data)
         if not self.flush():
             return 0
-        count, self._begun = self._begun, 0
+        count, self._encrypted_count = self._encrypted_count, 0
         return count
 
     def send_stored(self, stored: Stored, count: int) -> int:
-        if self._begun:
+        if self._encrypted_count:
             return self.send((), 0)
-        count = min(count, PIECE_BYTES)
+        count = min(count, MAX_ENCRYPT_BYTES)
         return self.send([stored.read(count)], count)
 
     def flush(self) -> bool:
-        """Sends what is encrypted; False if not all of it fits now."""
+        """Send the encrypted data. Return False if not all of it fits now."""
         while True:
             if not self._unsent:
                 if not self._outgoing.pending:
                     return True
                 self._unsent = memoryview(self._outgoing.read())
-            sent = self._below.send([self._unsent], len(self._unsent))
+            sent = self._underlying.send([self._unsent], len(self._unsent))
             if not sent:
                 return False
             self._unsent = self._unsent[sent:]
 
     def fileno(self) -> int:
-        return self._below.fileno()
+        return self._underlying.fileno()
 
     def close(self) -> None:
-        with suppress(OSError):  # the farewell: without it, others must take the end for an attack
+        with suppress(OSError):  # Sends close_notify. Without it, the peer must assume a truncation attack.
             self.tls.unwrap()
         with suppress(OSError):
             self.flush()
-        self._below.close()
+        self._underlying.close()
 
 
 async def shake_hands(
@@ -149,13 +151,16 @@ async def shake_hands(
     compute: Compute,
     server_name: str | None = None,
     first: bytes = b"",
-    wait: Callable[[bool], None] = lambda is_waited_for: None,
+    wait: Callable[[bool], None] = lambda is_waiting: None,
 ) -> TlsTransport:
-    """The transport with TLS over it. Deadlines belong to the caller, who also closes `below` if this fails.
+    """Perform the TLS handshake and return the encrypted transport.
 
-    server_name: whom this side has called; None: it was called itself. first: what has been received already. wait: is told
-    True when the other side is waited for, and False when it has done something.
-    Raises: OSError, of which ssl.SSLError is one.
+    The caller sets the deadline, and closes `below` after an OSError (which includes ssl.SSLError).
+
+    Args:
+        server_name: The host that this side connected to, or None on the server side.
+        first: Bytes that were already received.
+        wait: Called with True when the handshake starts to wait for the peer, and with False when the peer has acted.
     """
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     tls = context.wrap_bio(incoming, outgoing, server_side=server_name is None, server_hostname=server_name)
@@ -163,31 +168,31 @@ async def shake_hands(
     transport = TlsTransport(below, tls, incoming, outgoing)
     readiness = Readiness(poller, below.fileno())
 
-    async def until(is_so: Callable[[], bool]) -> None:
-        if not is_so():
+    async def wait_until(condition: Callable[[], bool]) -> None:
+        if not condition():
             wait(True)
-            while not is_so():
+            while not condition():
                 await readiness.wait()
             wait(False)
 
     try:
         while True:
             try:
-                is_over = await compute(partial(step, tls))
+                is_complete = await compute(partial(handshake_step, tls))
             except ssl.SSLError:
                 with suppress(OSError):
-                    transport.flush()  # TLS tells the other side why
+                    transport.flush()  # Sends the TLS alert.
                 raise
-            await until(transport.flush)
-            if is_over:
+            await wait_until(transport.flush)
+            if is_complete:
                 return transport
-            await until(lambda: transport.take_in() is not None)
+            await wait_until(lambda: transport.take_in() is not None)
     finally:
         readiness.leave()
 
 
-def step(tls: ssl.SSLObject) -> bool:
-    """Computes what can be done with what has come; whether the handshake is over."""
+def handshake_step(tls: ssl.SSLObject) -> bool:
+    """Advance the handshake with the data received so far, and return whether it is complete."""
     try:
         tls.do_handshake()
     except ssl.SSLWantReadError:

@@ -1,7 +1,7 @@
-"""Short work for worker threads, several pieces of it in one go.
+"""Runs short blocking jobs in worker threads, several per thread switch.
 
-The way to a thread and back costs as much as the work itself, and on a busy machine ten times as much: where a thousand
-pieces come at once, one after the other would take seconds.
+Switching to a thread and back costs as much as such a job, and ten times as much on a busy machine. A burst of a
+thousand jobs would take seconds if each had its own switch.
 """
 
 from __future__ import annotations
@@ -17,70 +17,70 @@ from pykbroker.machine.threads import Threads
 T = TypeVar("T")
 
 
-class PieceOfWork:
-    """work returns `result` or raises `error`. news: it is done, or somebody has to take the next pieces to a thread."""
+class Job:
+    """A function and its outcome. `wakeup` is set when it is done, or when its caller must run the next batch."""
 
     def __init__(self, work: Callable[[], Any]) -> None:
         self.work = work
         self.result: Any = None
         self.error: Exception | None = None
         self.is_taken = self.is_done = False
-        self.news = trio.Event()
+        self.wakeup = trio.Event()
 
 
 class Together:
-    """at_work: how many threads it takes at most. at_once: pieces that one of them does before others may have it."""
+    """Uses up to `max_threads` threads, each of which runs up to `batch_size` jobs at a time."""
 
     def __init__(self, threads: Threads, at_work: int = 2, at_once: int = 16) -> None:
         self._threads = threads
-        self._at_once = at_once
-        self._free = at_work
+        self._batch_size = at_once
+        self._free_threads = at_work
         self._limiter = trio.CapacityLimiter(at_work)
-        self._waiting: deque[PieceOfWork] = deque()
+        self._waiting: deque[Job] = deque()
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Returns or raises what `work` does, in the order in which it was asked for."""
-        piece = PieceOfWork(work)
-        self._waiting.append(piece)
+        """Call `work` in a worker thread and return its result. Jobs start in the order of their submission."""
+        job = Job(work)
+        self._waiting.append(job)
         try:
-            while not piece.is_done:
-                if self._free and not piece.is_taken:
-                    await self._do_next()
+            while not job.is_done:
+                if self._free_threads and not job.is_taken:
+                    await self._run_batch()
                 else:
-                    await piece.news.wait()
-                    piece.news = trio.Event()
+                    await job.wakeup.wait()
+                    job.wakeup = trio.Event()
         finally:
-            if not piece.is_taken:  # whoever waited was cancelled
-                self._waiting.remove(piece)
-                self._pass_on()
-        if piece.error is not None:
-            raise piece.error
-        result: T = piece.result
+            if not job.is_taken:  # The caller was cancelled.
+                self._waiting.remove(job)
+                self._wake_next()
+        if job.error is not None:
+            raise job.error
+        result: T = job.result
         return result
 
-    async def _do_next(self) -> None:
-        """Whoever waits and finds a thread free has the work of others done there, too, even if he is cancelled."""
-        pieces = [self._waiting.popleft() for _ in range(min(self._at_once, len(self._waiting)))]
-        for each in pieces:
+    async def _run_batch(self) -> None:
+        """Run the next batch, which includes other callers' jobs and so must finish even if this caller is cancelled."""
+        jobs = [self._waiting.popleft() for _ in range(min(self._batch_size, len(self._waiting)))]
+        for each in jobs:
             each.is_taken = True
-        self._free -= 1
+        self._free_threads -= 1
         try:
             with trio.CancelScope(shield=True):
-                await self._threads.run(do, pieces, limiter=self._limiter)
+                await self._threads.run(run_jobs, jobs, limiter=self._limiter)
         finally:
-            self._free += 1
-            for each in pieces:
+            self._free_threads += 1
+            for each in jobs:
                 each.is_done = True
-                each.news.set()
-            self._pass_on()
+                each.wakeup.set()
+            self._wake_next()
 
-    def _pass_on(self) -> None:
-        if self._waiting and self._free:
-            self._waiting[0].news.set()
+    def _wake_next(self) -> None:
+        if self._waiting and self._free_threads:
+            self._waiting[0].wakeup.set()
 
 
-def do(pieces: list[PieceOfWork]) -> None:
-    for each in pieces:
+def run_jobs(jobs: list[Job]) -> None:
+    for each in jobs:
         try:
             each.result = each.work()
         except Exception as error:

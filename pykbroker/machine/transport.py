@@ -1,11 +1,10 @@
-"""What a connection knows of the network: receive and send without waiting, two addresses, close.
+"""The non-blocking byte stream under a connection. Kafka counterpart: TransportLayer.
 
-A socket is the first Transport; a memory pipe (tests, simulation) and TLS over memory BIOs satisfy the same protocol,
-and one conformance function (tests/machine/transport_conformance.py) runs on all. Nothing here waits: waiting for readiness
-is the poller's business (`server.net.poller`), which calls the connection when there is something to do.
+Sockets, in-memory connections and TLS all implement `Transport`, and tests/machine/transport_conformance.py checks each
+of them. No method waits. The poller (poller.py) waits for readiness and then calls the connection.
 
-Small answers are joined (one copy of a few KiB is cheaper than a long iovec); above that the buffers go to `sendmsg` as they
-are, so record bytes are never copied on their way out.
+The buffers of a small response are joined, because copying a few KiB is cheaper than a long iovec. Larger ones go to
+`sendmsg` unchanged, so record data is never copied on its way out.
 """
 
 from __future__ import annotations
@@ -19,43 +18,43 @@ from contextlib import suppress
 from typing import Protocol
 
 FULL: dict[int, Callable[[], None]] = {}
-"""By descriptor: who is told that a send did not fit. A poller without an epoll hears of room only if it waits for that."""
+"""Callbacks for a full send buffer, by descriptor. A poller without epoll must know when to wait for writability."""
 
 Buffer = bytes | bytearray | memoryview
 BUFFERS = (bytes, bytearray, memoryview)
 
-JOIN_BELOW = 32 * 1024  # bytes; measured: joining wins up to about here, sendmsg above
-IOV_MAX = 1024  # Linux takes no more buffers than this in one sendmsg
+MAX_JOINED_BYTES = 32 * 1024  # Measured: joining is faster up to about this size, and sendmsg above it.
+IOV_MAX = 1024  # Linux's limit of buffers per sendmsg.
 
 
-REFUSED = errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP
-"""How a file system says that it does not hand its files to a socket."""
+SENDFILE_UNSUPPORTED = errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP
+"""The errors by which a file system reports that it does not support sendfile."""
 
 
 class Stored(Protocol):
-    """Bytes that stay where they are stored until they are sent. What is read and not taken by the peer is read again."""
+    """Bytes that stay in their file until they are sent. Bytes that were read but could not be sent are read again."""
 
     def __len__(self) -> int: ...
 
     def read(self, count: int) -> bytes:
-        """The first `count` bytes. Raises: OSError."""
+        """Return the first `count` bytes, or raise OSError."""
 
     def after(self, count: int) -> Stored:
-        """Without the first `count` bytes."""
+        """Return the region without its first `count` bytes."""
 
     def place(self) -> tuple[int, int] | None:
-        """Descriptor of the file in which they stand, and their position there; None if it has none."""
+        """Return the file descriptor and the position for sendfile, or None if the file has no descriptor."""
 
     def tell_failure(self, error: OSError) -> object:
-        """Their disk does not give them, and so they were not sent."""
+        """Report that the bytes were not sent because reading them from the disk failed."""
 
 
 Part = Buffer | Stored
-"""Of an answer."""
+"""A part of a response."""
 
 
 class Transport(Protocol):
-    """A byte stream to one peer that never waits. All methods raise OSError when the peer is gone."""
+    """A non-blocking byte stream to one peer. All methods raise OSError if the peer has disconnected."""
 
     peer_host: str
     peer_port: int
@@ -63,33 +62,33 @@ class Transport(Protocol):
     local_port: int
 
     def receive(self, limit: int) -> bytes | None:
-        """Up to `limit` bytes; b"" at the end of the stream, None if nothing is there yet."""
+        """Return up to `limit` bytes, b"" at the end of the stream, or None if no data is available yet."""
 
     def receive_into(self, target: memoryview) -> int | None:
-        """Fill the start of `target`; the count, 0 at the end of the stream, None if nothing is there yet."""
+        """Read into `target`. Return the count, 0 at the end of the stream, or None if no data is available yet."""
 
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
-        """Send of `buffers` (`size` bytes together) what fits; the count, 0 if nothing fits now."""
+        """Send as much of `buffers` as fits, and return the count, which can be 0. `size` is their total length."""
 
     def send_stored(self, stored: Stored, count: int) -> int:
-        """Send of its first `count` bytes what fits; how many, 0 if nothing fits now. Raises: OSError of the file's too."""
+        """Send as much of the first `count` bytes as fits, and return the count. An OSError can also come from the file."""
 
     def fileno(self) -> int:
-        """What the poller watches."""
+        """Return the descriptor for the poller."""
 
     def close(self) -> None: ...
 
 
-MAPPED = "::ffff:"
+IPV4_MAPPED_PREFIX = "::ffff:"
 
 
-def unmapped(host: str) -> str:
-    """An IPv4 address as everybody writes it, also where it comes in by a socket for IPv6: ACLs and limits name it so."""
-    return host.removeprefix(MAPPED) if "." in host else host
+def unmap_ipv4(host: str) -> str:
+    """Convert an IPv4-mapped IPv6 address to plain IPv4, the form that ACLs and connection limits use."""
+    return host.removeprefix(IPV4_MAPPED_PREFIX) if "." in host else host
 
 
 class SocketTransport:
-    """A connected TCP socket, non-blocking."""
+    """A `Transport` over a connected TCP socket."""
 
     __slots__ = ("_sock", "local_host", "local_port", "peer_host", "peer_port")
 
@@ -99,7 +98,7 @@ class SocketTransport:
         self._sock = sock
         peer, self.peer_port = sock.getpeername()[:2]
         local, self.local_port = sock.getsockname()[:2]
-        self.peer_host, self.local_host = unmapped(peer), unmapped(local)
+        self.peer_host, self.local_host = unmap_ipv4(peer), unmap_ipv4(local)
 
     def receive(self, limit: int) -> bytes | None:
         try:
@@ -117,11 +116,11 @@ class SocketTransport:
         try:
             if len(buffers) == 1:
                 return self._sock.send(buffers[0])
-            if size <= JOIN_BELOW or sys.platform == "win32":
+            if size <= MAX_JOINED_BYTES or sys.platform == "win32":
                 return self._sock.send(b"".join(buffers))
             return self._sock.sendmsg(buffers[:IOV_MAX])
         except BlockingIOError:
-            return self._tell_full()
+            return self._report_send_blocked()
 
     def send_stored(self, stored: Stored, count: int) -> int:
         place = stored.place()
@@ -130,18 +129,18 @@ class SocketTransport:
         try:
             sent = os.sendfile(self._sock.fileno(), *place, count)
         except BlockingIOError:
-            return self._tell_full()
+            return self._report_send_blocked()
         except OSError as error:
-            if error.errno not in REFUSED:
+            if error.errno not in SENDFILE_UNSUPPORTED:
                 raise
             return self.send([stored.read(count)], count)
         if not sent:
-            raise OSError(errno.EIO, "what was to be sent is not in the file any more")
+            raise OSError(errno.EIO, "the file ended before all requested bytes were sent")
         return sent
 
-    def _tell_full(self) -> int:
-        if (hear := FULL.get(self._sock.fileno())) is not None:
-            hear()
+    def _report_send_blocked(self) -> int:
+        if (callback := FULL.get(self._sock.fileno())) is not None:
+            callback()
         return 0
 
     def fileno(self) -> int:
@@ -152,14 +151,14 @@ class SocketTransport:
 
 
 def end(sock: socket.socket) -> None:
-    """Closes it also where a process that was forked from this one has it too, such as a program that a test started."""
-    with suppress(OSError):  # it is not connected any more
+    """Close a socket's connection even if a forked process, such as a program under test, shares the socket."""
+    with suppress(OSError):  # It is no longer connected.
         sock.shutdown(socket.SHUT_RDWR)
     sock.close()
 
 
 def drop(parts: Sequence[Part], count: int) -> list[Part]:
-    """The parts without their first `count` bytes, nothing copied."""
+    """Return the parts without their first `count` bytes. No data is copied."""
     for i, part in enumerate(parts):
         if count < len(part):
             rest = memoryview(part)[count:] if isinstance(part, BUFFERS) else part.after(count)
@@ -168,25 +167,25 @@ def drop(parts: Sequence[Part], count: int) -> list[Part]:
     return []
 
 
-def first_bytes(parts: Sequence[Part], most: int) -> tuple[list[Buffer], int]:
-    """The first bytes of the parts, `most` or fewer, and how many they are; what is stored is read."""
+def first_bytes(parts: Sequence[Part], max_bytes: int) -> tuple[list[Buffer], int]:
+    """Return up to `max_bytes` from the start of the parts, and their total length. File regions are read."""
     buffers: list[Buffer] = []
     size = 0
     for part in parts:
-        count = min(len(part), most - size)
+        count = min(len(part), max_bytes - size)
         if not isinstance(part, BUFFERS):
             buffers.append(part.read(count))
         else:
             buffers.append(part if count == len(part) else memoryview(part)[:count])
         size += count
-        if size == most:
+        if size == max_bytes:
             break
     return buffers, size
 
 
-GONE = (
+DISCONNECT_ERRORS = (
     errno.ECONNRESET,
-    errno.ECONNABORTED,  # the same on Windows, after a send
+    errno.ECONNABORTED,  # Windows reports a reset like this after a send.
     errno.EPIPE,
     errno.ESHUTDOWN,
     errno.ETIMEDOUT,
@@ -196,5 +195,5 @@ GONE = (
 
 
 def is_disconnect(error: OSError) -> bool:
-    """Did the peer just go away (nobody's fault, not worth a log line)?"""
-    return error.errno in GONE
+    """Return whether the error only means that the peer disconnected, which is not worth a log line."""
+    return error.errno in DISCONNECT_ERRORS

@@ -1,10 +1,10 @@
-"""Whose turn it is on the event loop's thread, when something takes long there.
+"""Cooperative time slicing for long computations on the event loop.
 
-A long loop awaits `others` between two short pieces of work: after each millisecond the sockets are looked at, and other
-tasks have their turn. That is not enough where many tasks work at the same time: when a broker goes on after it stood still,
-the timers of fifty shards are due at once, and Trio runs every task that is ready before it looks at the sockets again. So
-such tasks share one `Turns`: when the millisecond is over they stand in line, and one of them goes on in each round of the
-loop.
+A long loop awaits `TimeSlice.yield_if_due` between short steps, so that sockets are polled and other tasks run once per
+millisecond. That alone is not enough when many tasks are busy at once. For example, after the broker was paused, the
+timers of fifty coordinator shards are due together, and Trio runs every ready task before it polls the sockets again.
+Such tasks share one `TimeSlice`: when its millisecond is over they queue up, and one of them continues per iteration of
+the event loop.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from pykbroker.machine.clock import Clock
 
 
 class Turns:
-    """Of one task, or shared by all that should not work in the same round."""
+    """One millisecond of work per event loop iteration, for one task or shared by several."""
 
     def __init__(self, clock: Clock) -> None:
         self._now_ms = clock.monotonic_ms
-        self._begin_ms = clock.monotonic_ms()
-        self._line: trio.Lock | None = None  # first come, first served; who gets it goes on in the next round
+        self._started_ms = clock.monotonic_ms()
+        self._queue: trio.Lock | None = None  # A FIFO lock, whose next owner runs in the next iteration.
 
     async def others(self) -> None:
-        """Returns at once while the millisecond lasts and nobody is in line."""
-        line = self._line
-        if self._now_ms() != self._begin_ms or (line is not None and line.locked()):
-            if line is None:
-                line = self._line = trio.Lock()
-            async with line:
-                self._begin_ms = self._now_ms()
+        """Yield to other tasks if the millisecond is over or tasks are already queued."""
+        queue = self._queue
+        if self._now_ms() != self._started_ms or (queue is not None and queue.locked()):
+            if queue is None:
+                queue = self._queue = trio.Lock()
+            async with queue:
+                self._started_ms = self._now_ms()

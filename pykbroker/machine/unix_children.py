@@ -1,4 +1,4 @@
-"""See children.py."""
+"""The POSIX implementation of children.py."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from pykbroker.errors import ExitCode
 assert sys.platform != "win32"
 
 
-async def told_at(ready_fd: int) -> str:
+async def read_ready_address(ready_fd: int) -> str:
     async with trio.lowlevel.FdStream(ready_fd) as ready:
         return bytes(await ready.receive_some()).decode().strip()
 
 
 class Spawned:
-    """A new interpreter."""
+    """A child that runs a new interpreter."""
 
     def __init__(self, process: trio.Process, ready_fd: int) -> None:
         assert process.stderr is not None
@@ -36,11 +36,11 @@ class Spawned:
         return self._process.returncode
 
     async def ready(self) -> str:
-        return await told_at(self._ready_fd)
+        return await read_ready_address(self._ready_fd)
 
 
 async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned:
-    """arguments: of `pykbroker`."""
+    """Start `pykbroker` with these arguments."""
     ready_fd, write_fd = os.pipe()
     try:
         process = await trio.lowlevel.open_process(
@@ -50,25 +50,25 @@ async def spawn(arguments: Sequence[str], environ: Mapping[str, str]) -> Spawned
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             pass_fds=[write_fd],
-            process_group=0,  # a Ctrl-C is for the parent, which stops them in their order
+            process_group=0,  # Ctrl-C reaches only the parent, which stops its children in order.
         )
     finally:
         os.close(write_fd)
     return Spawned(process, ready_fd)
 
 
-class Forked:
-    """A process that was forked. Only Linux has pidfds."""
+class ForkedChild:
+    """A forked child. It needs a pidfd, which only Linux has."""
 
     def __init__(self, pid: int, stderr_fd: int, ready_fd: int) -> None:
         self.stderr = trio.lowlevel.FdStream(stderr_fd)
         self.returncode: int | None = None
         self._pid, self._ready_fd = pid, ready_fd
-        self._pidfd = os.pidfd_open(pid)  # readable when it has ended
+        self._pidfd = os.pidfd_open(pid)  # Becomes readable when the process exits.
         self._waiting = trio.Lock()
 
     async def ready(self) -> str:
-        return await told_at(self._ready_fd)
+        return await read_ready_address(self._ready_fd)
 
     async def wait(self) -> int:
         async with self._waiting:
@@ -86,12 +86,12 @@ class Forked:
         self._send(signal.SIGKILL)
 
     def _send(self, number: int) -> None:
-        if self.returncode is None:  # so the id is still its own
+        if self.returncode is None:  # It was not reaped, so the PID cannot have been reused.
             os.kill(self._pid, number)
 
 
-def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Forked] | None:
-    """`fork` if it works here: not without the standard streams, nor where the kernel takes leave of children itself."""
+def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], ForkedChild] | None:
+    """Return `fork` if it can be used, or None. It needs pidfds, the standard streams, and a SIGCHLD that is not ignored."""
     has_streams = None not in (sys.stdin, sys.stdout, sys.stderr)
     if sys.platform == "linux" and has_streams and signal.getsignal(signal.SIGCHLD) != signal.SIG_IGN:
         with suppress(OSError):
@@ -100,36 +100,39 @@ def forking() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Forked
     return None
 
 
-def fork(name: str, run: Callable[[int], int], environ: Mapping[str, str]) -> Forked:
-    """name: for `ps -o comm`, 15 characters. Signals that are blocked here are not in the child."""
+def fork(name: str, run: Callable[[int], int], environ: Mapping[str, str]) -> ForkedChild:
+    """Fork a child that calls `run`, with no signals blocked. `name` appears in `ps -o comm` and has up to 15 characters."""
     stderr_fd, stderr_end = os.pipe()
     ready_fd, ready_end = os.pipe()
-    gc.freeze()  # the collector would write to every page that both share
+    gc.freeze()  # The garbage collector would otherwise write to every shared page.
     pid = os.fork()
     if pid:
         os.close(stderr_end)
         os.close(ready_end)
-        return Forked(pid, stderr_fd, ready_fd)
+        return ForkedChild(pid, stderr_fd, ready_fd)
     exit_code: int = ExitCode.SOFTWARE
     try:
-        _settle(name, environ, stderr_end, ready_end)
+        _prepare_child(name, environ, stderr_end, ready_end)
         exit_code = run(ready_end)
     except BaseException:
         sys.excepthook(*sys.exc_info())
     finally:
-        os._exit(exit_code)  # whatever the stack below has to do is the parent's
+        os._exit(exit_code)  # The cleanup code of the inherited stack belongs to the parent.
 
 
-def _settle(name: str, environ: Mapping[str, str], stderr_fd: int, ready_fd: int) -> None:
-    """In the child: has only what `spawn` would give it. Nobody may use what else was open: the numbers are free again."""
+def _prepare_child(name: str, environ: Mapping[str, str], stderr_fd: int, ready_fd: int) -> None:
+    """Give the child only what `spawn` would. Inherited file objects must not be used afterwards: their descriptors are
+    free.
+    """
     os.setpgid(0, 0)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     null = os.open(os.devnull, os.O_RDWR)
     for number, source in enumerate((null, null, stderr_fd)):
         os.dup2(source, number)
-    for number in map(int, os.listdir("/proc/self/fd")):  # up to the limit there may be a thousand million
+    # The descriptor limit can be a billion, so do not count up to it.
+    for number in map(int, os.listdir("/proc/self/fd")):
         if number > 2 and number != ready_fd:
-            with suppress(OSError):  # the listing itself
+            with suppress(OSError):  # The listing's own descriptor is already closed.
                 os.close(number)
     os.environ.clear()
     os.environ.update(environ)

@@ -27,7 +27,7 @@ logger = get_logger(__name__)
 
 MOST_BODY_BYTES = 1024 * 1024
 LONGEST_HEAD = 64 * 1024  # bytes of headers; the standard library allows a hundred times as many
-MAX_CHUNK_LINE_BYTES = 1024  # bytes
+MAX_CHUNK_LINE_BYTES = 1024
 NOT_ASCII = re.compile(rb"[\x80-\xff]")
 """Matches the bytes of a path that the client did not percent-encode. The standard library would decode them as Latin-1."""
 DECIMAL, HEXADECIMAL = "0123456789", "0123456789abcdef"
@@ -52,7 +52,7 @@ class ServerTls(NamedTuple):
 
 
 class WebServer(ThreadingHTTPServer):
-    """Serves an `OpenPort`. At `most_connections`, a new connection replaces the one that has been idle the longest."""
+    """Serves a `LazyPort`. At `max_connections`, a new connection replaces the one that has been idle the longest."""
 
     most_connections = MOST_CONNECTIONS
     tls: ServerTls | None = None
@@ -82,9 +82,8 @@ class WebServer(ThreadingHTTPServer):
         return connection, address
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        if (
-            self.tls is not None
-        ):  # in the connection's thread, so that a slow handshake delays no other client
+        # The handshake runs in the connection's thread, so that a slow one delays no other client.
+        if self.tls is not None:
             request.settimeout(HANDSHAKE_TIMEOUT_S)
             request.do_handshake()
             self.tls.check_cipher(request.cipher())
@@ -129,7 +128,7 @@ class WebServer(ThreadingHTTPServer):
 
 
 class HeaderReader:
-    """Reads the header lines of a request, up to LONGEST_HEAD bytes in total."""
+    """Reads the header lines of a request, up to `MAX_HEADER_BYTES` in total."""
 
     def __init__(self, file: BufferedIOBase) -> None:
         self._file = file

@@ -1,12 +1,11 @@
-"""All that a broker takes from outside, as one value: time, randomness, files, network and threads.
+"""The clock, randomness, files, network and threads that are injected into a broker.
 
-A `Broker` is given a `World` and reaches for nothing else, so that several live in one process, in a test beside the
-user's own code, or in a simulation that repeats exactly. `machine()` is the real one and the default;
-pykbroker.testing has one in memory. Only `Broker` sees the whole value: every service is given the parts that it
-needs.
+A `Broker` uses only its `World`, so several brokers can run in one process: in a test next to the user's code, or in a
+deterministic simulation. `real_world` is the default, and pykbroker.testing has an in-memory one. Only `Broker` sees
+the entire value; each service receives the parts that it needs.
 
-Deadlines and sleeps are Trio's. So whoever moves time has to run Trio on the same clock (`trio.run(..., clock=...)`);
-then `Clock.monotonic_ms` and `trio.current_time` go together, though they may begin elsewhere.
+Deadlines and sleeps are Trio's, so code that controls time must run Trio on the same clock (`trio.run(...,
+clock=...)`). `Clock.monotonic_ms` and `trio.current_time` then advance together, although their origins may differ.
 """
 
 from __future__ import annotations
@@ -21,8 +20,7 @@ from pykbroker.machine.threads import Threads, WorkerThreads
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """clock: time and randomness. files, network: as this broker's host sees them. threads: where blocking work is
-    done."""
+    """A broker's view of its host. `clock` also provides randomness, and `threads` runs blocking work."""
 
     clock: Clock
     files: Files
@@ -31,5 +29,5 @@ class World:
 
 
 def machine() -> World:
-    """The machine as it is."""
+    """Return the `World` of this machine."""
     return World(SystemClock(), DiskFiles(), SocketNetwork(), WorkerThreads())

@@ -93,7 +93,7 @@ def test_tls_on_a_port_that_speaks_none(run: Run, tmp_path: Path) -> None:
 def test_a_certificate_of_somebody_unknown(anywhere: Run, guarded: Broker, tmp_path: Path) -> None:
     own = settings_file(tmp_path, security_protocol="SSL")
     done = anywhere("topics", "--bootstrap-server", guarded.bootstrap_servers, "--command-config", own)
-    assert "its certificate is refused" in done.err
+    assert "its certificate was rejected" in done.err
     assert "ssl.truststore.location" in done.err
 
 

@@ -14,7 +14,7 @@ import trustme
 
 from pykbroker.errors import ConfigError
 from pykbroker.machine import documents
-from pykbroker.machine.documents import Place, body_of, place_of, read_document, trust_of
+from pykbroker.machine.documents import Place, parse_body, place_of, read_document, trust_of
 from pykbroker.machine.world import World, machine
 from pykbroker.testing.world import MemoryWorld
 
@@ -33,14 +33,14 @@ HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n"
         ("file:///etc/kafka/my%20keys.json", Place("file", "", 0, "/etc/kafka/my keys.json")),
     ],
 )
-def test_places(url: str, place: Place) -> None:
+def test_urls_are_parsed(url: str, place: Place) -> None:
     assert place_of("setting", url) == place
 
 
-def test_a_container_beside_this_one_may_speak_http(caplog: pytest.LogCaptureFixture) -> None:
+def test_http_is_allowed_for_a_host_without_a_dot(caplog: pytest.LogCaptureFixture) -> None:
     """As identity providers do in compose files for development."""
     assert place_of("setting", "http://keycloak:8080/certs") == Place("http", "keycloak", 8080, "/certs")
-    assert "whoever is between this broker and keycloak can come in as anybody" in caplog.text
+    assert "an attacker between this broker and keycloak can authenticate as any user" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -50,18 +50,18 @@ def test_a_container_beside_this_one_may_speak_http(caplog: pytest.LogCaptureFix
         ("http://127.0.0.1.example/keys", "use https"),
         ("http://134744072/keys", "use https"),  # an address, too
         ("http://[fe80::1]/keys", "use https"),
-        ("https://name:secret@idp.example/keys", "is not sent"),
+        ("https://name:secret@idp.example/keys", "is not supported"),
         ("https:///keys", "https://HOST/PATH"),
         ("https://idp.example:port/keys", "https://HOST/PATH"),
         ("ftp://idp.example/keys", "https://HOST/PATH"),
         ("/etc/kafka/jwks.json", "https://HOST/PATH"),
         ("file:jwks.json", "file:///PATH"),
         ("file://elsewhere/jwks.json", "file:///PATH"),
-        ("https://idp.example/a b", "no blanks"),
+        ("https://idp.example/a b", "cannot contain spaces"),
         ("", "https://HOST/PATH"),
     ],
 )
-def test_what_is_no_place(url: str, fix: str) -> None:
+def test_invalid_url_is_rejected(url: str, fix: str) -> None:
     with pytest.raises(ConfigError, match=fix) as refused:
         place_of("setting", url)
     assert "secret" not in str(refused.value)
@@ -132,27 +132,25 @@ def sending(
     ],
     ids=["in one piece", "byte by byte", "until the end", "in chunks"],
 )
-def test_an_answer_is_read_as_far_as_it_goes(
-    reply: Callable[[trio.abc.Stream], Awaitable[None]], body: bytes
-) -> None:
+def test_response_body_is_read(reply: Callable[[trio.abc.Stream], Awaitable[None]], body: bytes) -> None:
     assert answered(reply) == body
 
 
 @pytest.mark.parametrize(
     ("reply", "reason"),
     [
-        (sending(rests=True), "has not answered within 10 s"),
-        (sending(*[b"H"] * 100, pause_s=1), "has not answered within 10 s"),
-        (sending(HEAD + b"key"), "too early"),
-        (sending(), "not answered as a web server"),
-        (sending(b"SSH-2.0-OpenSSH\r\n\r\n"), "not answered as a web server"),
+        (sending(rests=True), "did not respond within 10 s"),
+        (sending(*[b"H"] * 100, pause_s=1), "did not respond within 10 s"),
+        (sending(HEAD + b"key"), "is truncated"),
+        (sending(), "did not send a valid HTTP response"),
+        (sending(b"SSH-2.0-OpenSSH\r\n\r\n"), "did not send a valid HTTP response"),
         (
             sending(b"HTTP/1.1 302 Found\r\nLocation: http://elsewhere/\r\nContent-Length: 0\r\n\r\n"),
             "status 302",
         ),
         (sending(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n"), "status 404 Not Found"),
-        (sending(b"HTTP/1.1 200 OK\r\n\r\n" + b"x" * documents.MOST_BYTES), "more than 1048576 bytes"),
-        (sending(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n", b"x"), "too early"),
+        (sending(b"HTTP/1.1 200 OK\r\n\r\n" + b"x" * documents.MOST_BYTES), "larger than 1048576 bytes"),
+        (sending(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n", b"x"), "is truncated"),
     ],
     ids=[
         "silent",
@@ -166,32 +164,32 @@ def test_an_answer_is_read_as_far_as_it_goes(
         "huge",
     ],
 )
-def test_what_is_no_answer(reply: Callable[[trio.abc.Stream], Awaitable[None]], reason: str) -> None:
+def test_bad_response_is_an_error(reply: Callable[[trio.abc.Stream], Awaitable[None]], reason: str) -> None:
     with pytest.raises(OSError, match=reason):
         answered(reply)
 
 
-def test_nobody_listens() -> None:
+def test_refused_connection_is_an_error() -> None:
     world = MemoryWorld()
     with pytest.raises(OSError, match="refused"):
         world.run(partial(read_document, world.host("broker").world, HERE))
 
 
-def test_the_end_of_a_chunked_answer_is_not_guessed() -> None:
+def test_chunked_response_needs_its_last_chunk() -> None:
     head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
-    assert body_of(HERE, head + b"4\r\nkeys\r\n0", is_all=False) is None
+    assert parse_body(HERE, head + b"4\r\nkeys\r\n0", at_eof=False) is None
 
 
 # -- files and certificates -------------------------------------------------------------------------------------------
 
 
-async def test_a_file_is_bounded_too(tmp_path: Path) -> None:
+async def test_file_size_is_limited(tmp_path: Path) -> None:
     path = tmp_path / "keys.json"
     place = Place("file", "", 0, str(path))
     path.write_bytes(b"keys")
     assert await read_document(machine(), place) == b"keys"
     path.write_bytes(bytes(documents.MOST_BYTES + 1))
-    with pytest.raises(OSError, match="more than"):
+    with pytest.raises(OSError, match="larger than"):
         await read_document(machine(), place)
     path.unlink()
     with pytest.raises(FileNotFoundError):
@@ -199,7 +197,7 @@ async def test_a_file_is_bounded_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["localhost", "elsewhere.example"])
-async def test_a_certificate_has_to_fit(name: str, tmp_path: Path) -> None:
+async def test_server_certificate_is_verified(name: str, tmp_path: Path) -> None:
     """By the authority that is trusted, for the host that was asked."""
     authority = trustme.CA()
     own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)

@@ -69,7 +69,7 @@ def encrypted(path: str) -> str:
 
 
 @pytest.mark.parametrize("kind", ["PEM", "text", "encrypted", "PKCS12", "PKCS12 called JKS"])
-def test_each_kind_is_read(made: DevCertificates, tmp_path: Path, kind: str) -> None:
+def test_each_store_format_is_read(made: DevCertificates, tmp_path: Path, kind: str) -> None:
     (tmp_path / "locked.pem").write_text(encrypted(made.broker))
     settings = {
         "PEM": {"keystore_type": "PEM", "keystore_location": made.broker, "truststore_location": made.ca},
@@ -102,7 +102,7 @@ def test_each_kind_is_read(made: DevCertificates, tmp_path: Path, kind: str) -> 
         assert broker.principal_of(tls).name == "CN=client"
 
 
-def test_what_is_wrong_is_said_without_secrets(made: DevCertificates, tmp_path: Path) -> None:
+def test_errors_give_the_cause_without_secrets(made: DevCertificates, tmp_path: Path) -> None:
     locked = tmp_path / "locked.pem"
     locked.write_text(encrypted(made.broker))
     half = tmp_path / "half.pem"
@@ -113,11 +113,11 @@ def test_what_is_wrong_is_said_without_secrets(made: DevCertificates, tmp_path: 
         ({}, "pykbroker tls dev"),
         ({"keystore_location": "/nowhere"}, "No such file|[Ff]ind the file|File not found"),
         ({"keystore_location": str(locked)}, "ssl.key.password is needed"),
-        ({"keystore_location": str(locked), "key_password": "hunter2"}, "ssl.key.password does not open"),
+        ({"keystore_location": str(locked), "key_password": "hunter2"}, "ssl.key.password does not decrypt"),
         ({"keystore_location": str(half)}, "0 private keys and 1 certificates"),
-        ({"keystore_location": str(mixed)}, "does not belong"),
+        ({"keystore_location": str(mixed)}, "does not match"),
         ({"keystore_location": made.java_broker}, "password is missing"),
-        ({"keystore_location": made.java_broker, "keystore_password": "hunter2"}, "password is another one"),
+        ({"keystore_location": made.java_broker, "keystore_password": "hunter2"}, "password is wrong"),
         ({"keystore_location": made.java_trust, "keystore_password": made.password}, "no private key"),
         ({"keystore_location": made.broker, "truststore_location": __file__}, "no certificate"),
         ({"keystore_location": made.broker, "enabled_protocols": "TLSv1.1,TLSv1.3"}, "follow on each other"),
@@ -132,7 +132,7 @@ def test_what_is_wrong_is_said_without_secrets(made: DevCertificates, tmp_path: 
 @pytest.mark.parametrize(
     "data", [b"", b"\x30", b"\x30\x82", b"\xfe\xed\xfe\xed", b"\xfe\xed\xfe\xed" * 9, bytes(50)]
 )
-def test_what_is_none_of_them_is_an_error_of_its_own(data: bytes) -> None:
+def test_unknown_format_is_a_keystore_error(data: bytes) -> None:
     with pytest.raises(KeystoreError):
         read_identity(data, "x", None)
     with pytest.raises(KeystoreError):
@@ -162,7 +162,7 @@ def test_private_files_are_private(made: DevCertificates) -> None:
         )
 
 
-def test_the_authority_stays(tmp_path: Path) -> None:
+def test_the_ca_is_reused(tmp_path: Path) -> None:
     """A certificate for another name is trusted by whom trusts the first."""
     before = Path(make(str(tmp_path)).ca).read_bytes()
     again = make(str(tmp_path), ["other.example"])
@@ -171,7 +171,7 @@ def test_the_authority_stays(tmp_path: Path) -> None:
     shake_hands(tls_of(keystore_location=again.broker).context, client, "other.example")
 
 
-def test_cipher_suites_by_the_names_of_java(made: DevCertificates) -> None:
+def test_cipher_suites_accept_java_names(made: DevCertificates) -> None:
     old = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"
     client = ssl.create_default_context(cafile=made.ca)
     broker = tls_of(keystore_location=made.broker, cipher_suites=old)
@@ -189,8 +189,8 @@ def test_cipher_suites_by_the_names_of_java(made: DevCertificates) -> None:
     with pytest.raises(ssl.SSLError, match="TLS_AES_128_GCM_SHA256"):
         broker.principal_of(WithAnother())
     for suites, reason in (
-        ("TLS_NO_SUCH", "has none of"),
-        (f"{old},TLS_NO_SUCH", "does not have TLS_NO_SUCH"),
+        ("TLS_NO_SUCH", "supports none of"),
+        (f"{old},TLS_NO_SUCH", "does not support TLS_NO_SUCH"),
     ):
         with pytest.raises(ConfigError, match=reason):
             tls_of(keystore_location=made.broker, cipher_suites=suites)
@@ -212,7 +212,7 @@ def test_names_of_cipher_suites(javas: str, openssls: str) -> None:
     assert openssl_name(javas) == openssls
 
 
-def test_the_ensembles_stores_are_of_any_kind(made: DevCertificates) -> None:
+def test_zookeeper_stores_accept_any_format(made: DevCertificates) -> None:
     given = {
         "zookeeper.ssl.client.enable": "true",
         "zookeeper.ssl.keystore.location": made.java_client,
@@ -230,10 +230,10 @@ def test_the_ensembles_stores_are_of_any_kind(made: DevCertificates) -> None:
         )
 
 
-def test_where_no_file_can_be_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_is_loaded_without_memfd(monkeypatch: pytest.MonkeyPatch) -> None:
     """As on macOS and Windows."""
     monkeypatch.delattr(os, "memfd_create", raising=False)
-    with keystores.as_file(b"a key") as path:
+    with keystores.temporary_path(b"a key") as path:
         assert Path(path).read_bytes() == b"a key"
         assert sys.platform == "win32" or os.stat(path).st_mode & 0o077 == 0
     assert not os.path.exists(path)

@@ -14,7 +14,14 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.machine.poller import ALONE_LINGER_S, LINGER_S, PASSING_AT_ONCE, TURN_MS, EpollPoller, Poller
+from pykbroker.machine.poller import (
+    ALONE_LINGER_S,
+    LINGER_S,
+    MIN_CHURN_PER_ROUND,
+    TURN_MS,
+    EpollPoller,
+    Poller,
+)
 from pykbroker.machine.task_poller import TaskPoller
 from pykbroker.machine.transport import SocketTransport
 from tests.server.memory import SteppingClock
@@ -48,7 +55,7 @@ def connect() -> Iterator[Connect]:
 
 
 @on_linux
-async def test_it_stays_longer_only_where_no_other_task_has_run(
+async def test_lingers_longer_only_if_no_other_task_has_run(
     pair: tuple[socket.socket, socket.socket],
 ) -> None:
     """Others may wait for a thread or a socket, and would hear of it so much later."""
@@ -71,7 +78,7 @@ async def test_it_stays_longer_only_where_no_other_task_has_run(
 
 
 @on_linux
-async def test_other_tasks_have_their_turn(pair: tuple[socket.socket, socket.socket]) -> None:
+async def test_other_tasks_are_not_starved(pair: tuple[socket.socket, socket.socket]) -> None:
     """Beside one who always has more to do, each step of another task waits for TURN_MS at most."""
     poller, served = EpollPoller(SteppingClock(1)), 0
 
@@ -93,7 +100,7 @@ async def test_other_tasks_have_their_turn(pair: tuple[socket.socket, socket.soc
 
 
 @on_linux
-async def test_who_becomes_ready_is_served_before_those_that_gave_way(connect: Connect) -> None:
+async def test_ready_socket_is_served_before_those_that_yielded(connect: Connect) -> None:
     poller, order = EpollPoller(SteppingClock(1)), []
     pairs = connect(21)
     done = trio.Event()
@@ -123,9 +130,7 @@ async def test_who_becomes_ready_is_served_before_those_that_gave_way(connect: C
 
 @on_linux
 @pytest.mark.parametrize("passing", ["come", "go"])
-async def test_who_is_being_served_does_not_wait_for_all_that_come_or_go(
-    passing: str, connect: Connect
-) -> None:
+async def test_connection_storm_does_not_delay_established_sockets(passing: str, connect: Connect) -> None:
     poller, order = EpollPoller(SteppingClock()), []
     pairs = connect(201)
     others, served = pairs[:200], pairs[200]
@@ -155,11 +160,11 @@ async def test_who_is_being_served_does_not_wait_for_all_that_come_or_go(
         served[1].send(b"x")
         await heard(len(pairs))
         nursery.cancel_scope.cancel()
-    assert order.index(200) <= PASSING_AT_ONCE
+    assert order.index(200) <= MIN_CHURN_PER_ROUND
 
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])
-async def test_again_calls_once_more(
+async def test_reschedule_calls_back_again(
     make: Callable[[], Poller], pair: tuple[socket.socket, socket.socket]
 ) -> None:
     poller, calls = make(), trio.Event()
@@ -180,7 +185,7 @@ async def test_again_calls_once_more(
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])
 @pytest.mark.skipif(sys.platform == "win32", reason="Wine tells of no end behind bytes that are unread")
-async def test_who_is_ready_is_called_and_told_of_the_end(
+async def test_callback_gets_data_and_end_of_stream(
     make: Callable[[], Poller], pair: tuple[socket.socket, socket.socket]
 ) -> None:
     """While nothing is read, as on a connection whose request waits."""
@@ -207,7 +212,7 @@ async def test_who_is_ready_is_called_and_told_of_the_end(
 
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])
-async def test_who_has_not_sent_all_is_called_when_there_is_room(make: Callable[[], Poller]) -> None:
+async def test_blocked_sender_is_called_when_writable(make: Callable[[], Poller]) -> None:
     """Also if the send was not its answer to a call, and there is nothing to read."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         theirs = socket.create_connection(listener.getsockname())
@@ -241,7 +246,7 @@ async def test_who_has_not_sent_all_is_called_when_there_is_room(make: Callable[
 
 
 @pytest.mark.parametrize("make", [EPOLL, TASKS])
-async def test_who_is_idle_costs_nothing(make: Callable[[], Poller], connect: Connect) -> None:
+async def test_idle_socket_costs_nothing(make: Callable[[], Poller], connect: Connect) -> None:
     """No task has a turn on their account."""
     poller, turns = make(), 0
 
@@ -264,7 +269,7 @@ async def test_who_is_idle_costs_nothing(make: Callable[[], Poller], connect: Co
 
 @on_linux
 @pytest.mark.parametrize("count", [1, 3])
-async def test_what_comes_after_others_comes_after_all_that_are_ready(count: int, connect: Connect) -> None:
+async def test_deferred_call_runs_after_all_ready_sockets(count: int, connect: Connect) -> None:
     """And whoever is alone is told so."""
     poller, order = EpollPoller(SteppingClock()), list[str]()
     pairs = connect(count)
@@ -296,7 +301,7 @@ async def test_what_comes_after_others_comes_after_all_that_are_ready(count: int
 
 
 @on_linux
-async def test_nothing_waits_for_others_longer_than_a_millisecond(connect: Connect) -> None:
+async def test_deferred_call_waits_at_most_a_millisecond(connect: Connect) -> None:
     poller, order, done = EpollPoller(SteppingClock(0.5)), list[str](), trio.Event()
     pairs = connect(6)
 
@@ -318,8 +323,10 @@ async def test_nothing_waits_for_others_longer_than_a_millisecond(connect: Conne
 
 
 @on_linux
-@pytest.mark.parametrize("place", ["serves a socket", "answers behind others"])
-async def test_a_bug_ends_nothing(caplog: pytest.LogCaptureFixture, connect: Connect, place: str) -> None:
+@pytest.mark.parametrize("place", ["handling a socket", "sending a deferred response"])
+async def test_callback_exception_does_not_stop_the_poller(
+    caplog: pytest.LogCaptureFixture, connect: Connect, place: str
+) -> None:
     """Neither the task of all sockets, nor the answers of those after it."""
     poller, answered, done = EpollPoller(SteppingClock()), list[int](), trio.Event()
     pairs = connect(3)
@@ -332,7 +339,7 @@ async def test_a_bug_ends_nothing(caplog: pytest.LogCaptureFixture, connect: Con
             done.set()
 
     def serve(number: int, _ended: bool) -> bool:
-        if place == "serves a socket":
+        if place == "handling a socket":
             answer(number)
         else:
             poller.after_others(partial(answer, number))
@@ -345,4 +352,4 @@ async def test_a_bug_ends_nothing(caplog: pytest.LogCaptureFixture, connect: Con
         await done.wait()
         nursery.cancel_scope.cancel()
     assert answered == [1, 2]
-    assert f"a bug in what {place}" in caplog.text
+    assert f"Unexpected error while {place}" in caplog.text

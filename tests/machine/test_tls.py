@@ -10,7 +10,7 @@ import pytest
 import trio
 import trustme
 
-from pykbroker.machine.tls import PIECE_BYTES, TlsTransport, shake_hands
+from pykbroker.machine.tls import MAX_ENCRYPT_BYTES, TlsTransport, shake_hands
 from pykbroker.server.net.connection import RECEIVE_BYTES, Connection
 from pykbroker.server.net.memory_budget import Budget
 from pykbroker.testing.clock import VirtualClock
@@ -82,15 +82,18 @@ def test_a_short_read_leaves_nothing_behind() -> None:
 
     def check(broker: TlsTransport, client: TlsTransport) -> None:
         data = bytes(range(250)) * 600
-        assert client.send([data], len(data)) == PIECE_BYTES
+        assert client.send([data], len(data)) == MAX_ENCRYPT_BYTES
         first = broker.receive(RECEIVE_BYTES)
         assert first == data[:RECEIVE_BYTES]
-        assert broker.receive(RECEIVE_BYTES) == data[RECEIVE_BYTES:PIECE_BYTES]
+        assert broker.receive(RECEIVE_BYTES) == data[RECEIVE_BYTES:MAX_ENCRYPT_BYTES]
         assert broker.receive(RECEIVE_BYTES) is None
-        assert client.send([data[PIECE_BYTES:]], len(data) - PIECE_BYTES) == len(data) - PIECE_BYTES
+        assert (
+            client.send([data[MAX_ENCRYPT_BYTES:]], len(data) - MAX_ENCRYPT_BYTES)
+            == len(data) - MAX_ENCRYPT_BYTES
+        )
         client.close()
         rest = broker.receive(RECEIVE_BYTES)
-        assert rest == data[PIECE_BYTES:]
+        assert rest == data[MAX_ENCRYPT_BYTES:]
         assert broker.receive(RECEIVE_BYTES) == b""
 
     run(check)
@@ -152,7 +155,7 @@ def test_a_connection_notices_nothing(delay: Callable[[str, str], float] | None)
 def test_an_end_without_a_farewell_is_an_end() -> None:
     def check(broker: TlsTransport, client: TlsTransport) -> None:
         client.send([b"last words"], 10)
-        client._below.close()
+        client._underlying.close()
         assert broker.receive(100) == b"last words"
         assert broker.receive(100) == b""
 

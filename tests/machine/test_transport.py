@@ -38,7 +38,7 @@ def test_socket_transport() -> None:
         check_transport(lambda: (SocketTransport(accepted), send, read))
 
 
-def test_a_full_socket_takes_nothing_more() -> None:
+def test_full_socket_accepts_no_data() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
         accepted, _ = server.accept()
         transport = SocketTransport(accepted)
@@ -60,7 +60,7 @@ def test_drop_copies_nothing_and_keeps_order() -> None:
     assert drop([b"abc"], 3) == []
 
 
-def test_bytes_go_from_a_file_to_a_socket(tmp_path: Path) -> None:
+def test_file_region_is_sent(tmp_path: Path) -> None:
     """And a file that has become shorter is an error, not an endless wait."""
     file = DiskFiles().open(str(tmp_path / "file"), create=True)
     file.pwritev([b"0123456789"], 10, 0)
@@ -75,7 +75,7 @@ def test_bytes_go_from_a_file_to_a_socket(tmp_path: Path) -> None:
         assert transport.send_stored(stretch.after(4), 2) == 2
         assert peer.recv(6, socket.MSG_WAITALL) == b"234567"
         file.truncate(2)
-        with pytest.raises(OSError, match="not in the file any more"):
+        with pytest.raises(OSError, match="the file ended before"):
             transport.send_stored(stretch, 4)
         transport.close()
     file.close()
@@ -83,7 +83,7 @@ def test_bytes_go_from_a_file_to_a_socket(tmp_path: Path) -> None:
     assert not handle.is_pinned
 
 
-def test_a_file_that_the_kernel_hands_to_no_socket_is_read(tmp_path: Path) -> None:
+def test_file_is_read_if_sendfile_is_unsupported(tmp_path: Path) -> None:
     """Some file systems refuse sendfile; here a directory does."""
 
     class Refused(InMemory):

@@ -137,8 +137,8 @@ def test_the_log_says_what_helps(caplog: pytest.LogCaptureFixture) -> None:
 
     run(main)
     for advice in (
-        "has to be in the trust store, ssl.truststore.location",
-        "it needs a new one",
+        "add its issuer to the trust store (ssl.truststore.location)",
+        "renew it",
         "clientAuth",
         "too long or malformed",
     ):
