@@ -17,15 +17,18 @@ import tempfile
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.machine import java_keystore
+from pykbroker.machine.der import elements
 from wire import saved_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.serialization.pkcs12 import PKCS12KeyAndCertificates
 
 DER = b"\x30"
+CERTIFICATE_TAGS = [0x30, 0x30, 0x03]  # SEQUENCE, SEQUENCE, BIT STRING
 PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
 PEM_LINE = 64
 CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
@@ -50,6 +53,8 @@ def pem_blocks(text: str) -> list[tuple[str, str]]:
     entries = []
     for match in PEM_BLOCK.finditer(text):
         kind, body = match.groups()
+        if "\\n" in body:
+            raise KeystoreError("its line breaks are written as \\n; replace them with real line breaks")
         if ":" not in body:  # A legacy block with headers stays unchanged.
             body = "".join(body.split())
             lines = [body[at : at + PEM_LINE] for at in range(0, len(body), PEM_LINE)]
@@ -81,9 +86,9 @@ def identity_of_pem(text: str) -> Identity:
 
 
 def read_pkcs12_identity(data: bytes, password: str | None) -> Identity:
+    store = open_pkcs12(data, password)  # First, because it explains a missing package.
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    store = open_pkcs12(data, password)
     if store.key is None or store.cert is None:
         raise KeystoreError("it contains no private key with a certificate")
     key = store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
@@ -96,7 +101,19 @@ def read_pkcs12_identity(data: bytes, password: str | None) -> Identity:
     return Identity(key, "".join(each.public_bytes(Encoding.PEM).decode() for each in chain))
 
 
+def is_der_certificate(data: bytes) -> bool:
+    """Distinguish an X.509 certificate (a body, an algorithm and a signature) from PKCS12, which is DER too."""
+    try:
+        _, start, end = next(elements(data, 0, len(data)))
+        return [tag for tag, _, _ in islice(elements(data, start, end), 4)] == CERTIFICATE_TAGS
+    except IndexError:
+        return False
+
+
 def open_pkcs12(data: bytes, password: str | None) -> PKCS12KeyAndCertificates:
+    if is_der_certificate(data):
+        convert = "openssl x509 -inform DER -in FILE -out FILE.pem"
+        raise KeystoreError(f"it is a DER certificate, and not a store; convert it to PEM with `{convert}`")
     try:
         from cryptography.hazmat.primitives.serialization import pkcs12
     except ImportError:
@@ -163,9 +180,9 @@ def trusted_of_pem(text: str) -> list[bytes]:
 
 
 def read_pkcs12_certificates(data: bytes, password: str | None) -> list[bytes]:
+    store = open_pkcs12(data, password)  # First, because it explains a missing package.
     from cryptography.hazmat.primitives.serialization import Encoding
 
-    store = open_pkcs12(data, password)
     entries = [*store.additional_certs, *([store.cert] if store.cert else [])]
     return [each.certificate.public_bytes(Encoding.DER) for each in entries]
 

@@ -129,6 +129,29 @@ def test_errors_give_the_cause_without_secrets(made: DevCertificates, tmp_path: 
         assert "hunter2" not in str(caught.value)
 
 
+@pytest.mark.parametrize("store", ["keystore_location", "truststore_location"])
+def test_der_certificate_and_escaped_pem_are_named(made: DevCertificates, tmp_path: Path, store: str) -> None:
+    pem, file = Path(made.ca).read_text(), tmp_path / "ca"
+    for data, cause in (
+        (ssl.PEM_cert_to_DER_cert(pem), "it is a DER certificate.*openssl x509 -inform DER"),
+        (pem.replace("\n", "\\n").encode(), r"its line breaks are written as \\n"),
+    ):
+        file.write_bytes(data)
+        with pytest.raises(ConfigError, match=cause):
+            tls_of(**{"keystore_location": made.broker, store: str(file)})
+
+
+def test_pkcs12_without_cryptography_names_the_package(
+    made: DevCertificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data = Path(made.java_broker).read_bytes()
+    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.serialization", None)
+    with pytest.raises(keystores.KeystoreError, match="needs another package"):
+        keystores.read_identity(data, made.password, None)
+    with pytest.raises(keystores.KeystoreError, match="needs another package"):
+        keystores.read_trusted(data, made.password)
+
+
 @pytest.mark.parametrize(
     "data", [b"", b"\x30", b"\x30\x82", b"\xfe\xed\xfe\xed", b"\xfe\xed\xfe\xed" * 9, bytes(50)]
 )
