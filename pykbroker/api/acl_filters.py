@@ -1,7 +1,7 @@
-"""What DescribeAcls, CreateAcls and DeleteAcls have in common.
+"""Helpers for DescribeAcls, CreateAcls and DeleteAcls.
 
-In all enumerations of these requests 0 means "unknown". Kafka's clients do not send it, and whoever does is cut off.
-A number that no enumeration has finds nothing.
+In every enum of these requests, 0 means UNKNOWN. Kafka's clients never send it, and a client that does is disconnected.
+A filter with an undefined enum value matches nothing.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ if TYPE_CHECKING:
     from pykbroker.server.security.authorizer import Authorizer
 
 UNKNOWN = 0
-MANY = 1_000  # ACLs: to look through them takes a millisecond
+MANY = 1_000  # scanning this many ACLs takes about a millisecond
 
 
 def authorizer_of(ctx: Context) -> Authorizer:
-    """Raises: SECURITY_DISABLED, which consoles ask for to find out whether there are ACLs."""
+    """Return the authorizer, or raise SECURITY_DISABLED. Consoles rely on that error to detect whether ACLs are enabled."""
     if ctx.broker.authorizer is None:
         raise ApiError(ErrorCode.SECURITY_DISABLED, "No Authorizer is configured on the broker")
     return ctx.broker.authorizer
 
 
 def filter_of(row: Any) -> Filter:
-    """row: a DescribeAclsRequest or a DeleteAclsFilter. Raises: Disconnect."""
+    """Convert a DescribeAclsRequest or a DeleteAclsFilter into an ACL filter."""
     check_known(row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type)
     return Filter(
         row.resource_type_filter,
@@ -43,6 +43,6 @@ def filter_of(row: Any) -> Filter:
 
 
 def check_known(*codes: int) -> None:
-    """Raises: Disconnect."""
+    """Disconnect the client if any of the enum values is UNKNOWN."""
     if UNKNOWN in codes:
         raise Disconnect("it sent an ACL with an element of type UNKNOWN")

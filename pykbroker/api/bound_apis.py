@@ -1,4 +1,4 @@
-"""One API in one version, bound to all that serving it needs: parser, handler, builder."""
+"""The parser, handler and response encoder of one API version, and the framing of responses."""
 
 from __future__ import annotations
 
@@ -19,15 +19,16 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 PRODUCE, API_VERSIONS = 0, 18
-LARGE = 8 * 1024  # bytes of a request that is read beside the loop: Python takes up to a microsecond for each
-# Records cost no time to read, and what producers send by default is not longer.
-LARGE_WITH_RECORDS = 1024 * 1024 + 4096
-FRAME = struct.Struct(">ii")  # length, correlation id
-FLEXIBLE_FRAME = struct.Struct(">iib")  # and no tagged fields
+# A larger request is parsed in a worker thread, because parsing takes up to a microsecond per byte.
+LARGE = 8 * 1024
+# Records are not parsed, so Produce has a higher threshold. It covers the default request size limit of producers.
+LARGE_PRODUCE_BYTES = 1024 * 1024 + 4096
+RESPONSE_HEADER = struct.Struct(">ii")  # length, correlation ID
+FLEXIBLE_RESPONSE_HEADER = struct.Struct(">iib")  # the same, followed by an empty tagged field section
 
 
 class Bound:
-    """One (key, version), ready to serve."""
+    """Everything that the dispatcher needs for one (API key, version) pair, resolved once."""
 
     __slots__ = (
         "api",
@@ -52,23 +53,28 @@ class Bound:
             self.parse, self.build = disagreement_closes(self.parse), disagreement_closes(self.build)
         self.cls: Any = response.cls
         self.handle, self.refuse = api.handler()
-        self.large = LARGE_WITH_RECORDS if api.key == PRODUCE else LARGE
+        self.large = LARGE_PRODUCE_BYTES if api.key == PRODUCE else LARGE
         self.flexible_header: bool = request.flexible_version(version)
         self.flexible_answer: bool = response.flexible_version(version) and api.key != API_VERSIONS
 
 
 Around = Callable[[Bound], Callable[..., Any]]
-"""Makes the handler that stands in for `Bound.handle`, once for each (key, version). That is how a gate asks who may do what
-(gate.py), and how a test sees what comes in and answers in its own way (pykbroker.testing.faults). None costs nothing."""
+"""A function that returns a replacement for `BoundApi.handle`. It is called once for each (API key, version) pair.
+
+Authorization (gate.py) and fault injection (pykbroker.testing.faults) are wrappers. Without wrappers there is no
+overhead.
+"""
 
 
 def refused(bound: Bound, ctx: Context, request: Any, error: ApiError) -> Any:
-    """The response that says so. Raises: ProtocolError if it has no way to."""
+    """Return the response that reports `error` for the whole request, or raise ProtocolError if it has no error field."""
     if bound.refuse is not None:
         return bound.refuse(ctx, request, error)
     response = bound.cls()
     if not hasattr(response, "error_code"):
-        raise ProtocolError(f"{bound.api.name} v{ctx.version} failed and its answer cannot say so: {error}")
+        raise ProtocolError(
+            f"{bound.api.name} v{ctx.version} failed, and its response has no error field: {error}"
+        )
     response.error_code = int(error.code)
     if hasattr(response, "error_message"):
         response.error_message = error.message or error.code.meaning
@@ -76,7 +82,7 @@ def refused(bound: Bound, ctx: Context, request: Any, error: ApiError) -> Any:
 
 
 def disagreement_closes(codec: Callable[..., Any]) -> Callable[..., Any]:
-    """Under the debug switch (`wire.check`): where the two paths differ, one line says so, and the connection ends."""
+    """Wrap a codec so that a mismatch found by `wire.check` is logged and closes the connection."""
     from wire.check import Disagreement
 
     def checked(*arguments: Any) -> Any:
@@ -84,16 +90,16 @@ def disagreement_closes(codec: Callable[..., Any]) -> Callable[..., Any]:
             return codec(*arguments)
         except Disagreement as error:
             logger.error("PYKBROKER_WIRE_CHECK: %s", error)
-            raise ProtocolError(f"PYKBROKER_WIRE_CHECK found a bug of the broker: {error.where}") from None
+            raise ProtocolError(f"PYKBROKER_WIRE_CHECK found a bug in the broker: {error.where}") from None
 
     return checked
 
 
 def framed(bound: Bound, correlation_id: int, buffers: Sequence[Buffer]) -> Answer:
-    """With the length and the response's header (v1 has an empty tag section) before its body."""
+    """Prefix a response body with its length and the response header."""
     size = 4
     for buffer in buffers:
         size += len(buffer)
     if bound.flexible_answer:
-        return [FLEXIBLE_FRAME.pack(size + 1, correlation_id, 0), *buffers]
-    return [FRAME.pack(size, correlation_id), *buffers]
+        return [FLEXIBLE_RESPONSE_HEADER.pack(size + 1, correlation_id, 0), *buffers]
+    return [RESPONSE_HEADER.pack(size, correlation_id), *buffers]

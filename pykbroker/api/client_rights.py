@@ -1,4 +1,7 @@
-"""What clients may do, as their connections tell who they are."""
+"""Authorization checks for client connections.
+
+Kafka counterpart: AuthHelper.
+"""
 
 from __future__ import annotations
 
@@ -13,36 +16,36 @@ logger = get_logger(__name__)
 
 
 class ClientRights:
-    """Of a broker with an authorizer. Waits for nothing."""
+    """Check a connection's principal and host against the authorizer's ACLs. No method blocks."""
 
     def __init__(self, authorizer: Authorizer, monotonic_ms: Callable[[], int] = lambda: 0) -> None:
         self._authorizer = authorizer
-        self._refusals = Repetitions(monotonic_ms)
+        self._denials = Repetitions(monotonic_ms)
 
-    def allows(self, client: Connection, operation: AclOperation, kind: Kind, name: str) -> bool:
-        """May this client do that to the resource? For large requests this is asked in a worker thread."""
-        return self._authorizer.allows(client.principal, client.peer_host, operation, kind, name)
+    def allows(self, client: Connection, operation: AclOperation, resource_type: Kind, name: str) -> bool:
+        """Return whether the client may perform the operation on the resource. Worker threads may call this."""
+        return self._authorizer.allows(client.principal, client.peer_host, operation, resource_type, name)
 
-    def allows_on_any(self, client: Connection, operation: AclOperation, kind: Kind) -> bool:
-        """May he do it to at least one resource of that kind?"""
-        return self._authorizer.allows_on_any(client.principal, client.peer_host, operation, kind)
+    def allows_on_any(self, client: Connection, operation: AclOperation, resource_type: Kind) -> bool:
+        """Return whether the client may perform the operation on at least one resource of this type."""
+        return self._authorizer.allows_on_any(client.principal, client.peer_host, operation, resource_type)
 
-    def all_on(self, client: Connection, kind: Kind, name: str) -> int:
-        """All operations that he may do there, as in `operations.bits`."""
-        return self._authorizer.rights(client.principal, client.peer_host, kind, name)
+    def all_on(self, client: Connection, resource_type: Kind, name: str) -> int:
+        """Return the bit mask of the operations that the client may perform on the resource."""
+        return self._authorizer.rights(client.principal, client.peer_host, resource_type, name)
 
     def report_refusal(
-        self, client: Connection, api: str, operation: AclOperation, kind: Kind, name: str
+        self, client: Connection, api: str, operation: AclOperation, resource_type: Kind, name: str
     ) -> None:
-        """A line says who needs which ACL. Clients ask again and again. name: of the first such resource."""
-        times = self._refusals.count((client.principal, operation, kind))
+        """Log which permission the client lacks. Clients retry, so repetitions are logged less and less often."""
+        times = self._denials.count((client.principal, operation, resource_type))
         if times:
             logger.warning(
-                "%s from %s may not %s the %s %s (%s%s)",
+                "Authorization failed: %s from %s may not %s the %s %s (%s%s)",
                 client.principal,
                 client.peer_host,
                 operation.name,
-                kind.name.lower().replace("_", " "),
+                resource_type.name.lower().replace("_", " "),
                 name,
                 api,
                 f", for the {times}th time" if times > 1 else "",

@@ -1,4 +1,7 @@
-"""What the two APIs of KIP-714 have in common: who the client is, and what it is to push."""
+"""Helpers for GetTelemetrySubscriptions and PushTelemetry (KIP-714).
+
+Kafka counterpart: ClientMetricsManager.
+"""
 
 from __future__ import annotations
 
@@ -12,22 +15,23 @@ from wire.errors import ErrorCode
 
 
 def receiver(ctx: Context) -> ClientTelemetry:
-    """Raises: ApiError UNSUPPORTED_VERSION where nobody wants metrics of clients; ApiVersions does not announce it then."""
+    """Return the telemetry state. If telemetry is off, raise UNSUPPORTED_VERSION; ApiVersions then omits both APIs."""
     if ctx.broker.telemetry is None:
         raise ApiError(
-            ErrorCode.UNSUPPORTED_VERSION, "the broker has no port of metrics (pykbroker.metrics.listen)"
+            ErrorCode.UNSUPPORTED_VERSION,
+            "Client telemetry is disabled because pykbroker.metrics.listen is not set.",
         )
     return ctx.broker.telemetry
 
 
 async def client_of(ctx: Context, telemetry: ClientTelemetry, instance_id: bytes) -> TelemetryClient:
-    """As it is known, or with what subscriptions want of it now."""
+    """Return the client instance. If it is unknown, match it against the current subscriptions and register it."""
     now_ms = ctx.broker.clock.monotonic_ms()
     client = telemetry.client(instance_id, now_ms)
     if client is None:
         name, version = ctx.software
         connection = ctx.connection
-        about = {
+        attributes = {
             "client_instance_id": format_uuid(instance_id),
             "client_id": (ctx.client_id or "")[: LONGEST_TEXT + 1],
             "client_software_name": name,
@@ -35,8 +39,8 @@ async def client_of(ctx: Context, telemetry: ClientTelemetry, instance_id: bytes
             "client_source_address": connection.peer_host,
             "client_source_port": str(connection.peer_port),
         }
-        round = telemetry.round
-        asked = await take_in_turns(ctx.broker.clock, asked_of(about, telemetry.subscriptions))
-        client = TelemetryClient(instance_id, about, asked, round)
+        subscriptions_version = telemetry.round
+        subscription = await take_in_turns(ctx.broker.clock, asked_of(attributes, telemetry.subscriptions))
+        client = TelemetryClient(instance_id, attributes, subscription, subscriptions_version)
         telemetry.add(client, now_ms)
     return client

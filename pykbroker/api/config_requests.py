@@ -1,4 +1,7 @@
-"""What AlterConfigs and IncrementalAlterConfigs have in common: resources in, one code and message for each out."""
+"""The shared implementation of AlterConfigs and IncrementalAlterConfigs.
+
+Kafka counterpart: ConfigAdminManager.
+"""
 
 from __future__ import annotations
 
@@ -28,16 +31,18 @@ async def alter(
     incremental: bool,
     row: Callable[..., Row],
 ) -> list[Row]:
-    """Does what the request asks for; the rows of its answer.
+    """Apply the request and return one result per resource.
 
-    change: of one key, as it stands in the request. row: the message's AlterConfigsResourceResponse.
+    Args:
+        change: Converts one config entry of the request.
+        row: The API's AlterConfigsResourceResponse type.
     """
-    wanted = await ctx.compute(alterations, request, change, incremental)
-    outcome = await outcomes(ctx, wanted, request.validate_only)
-    return await ctx.compute(results, row, request.resources, outcome)
+    alterations = await ctx.compute(to_alterations, request, change, incremental)
+    errors = await apply_alterations(ctx, alterations, request.validate_only)
+    return await ctx.compute(results, row, request.resources, errors)
 
 
-def alterations(
+def to_alterations(
     request: Request, change: Callable[[Any], ConfigChange], incremental: bool
 ) -> list[Alteration]:
     return [
@@ -46,49 +51,55 @@ def alterations(
     ]
 
 
-async def outcomes(ctx: Context, wanted: Sequence[Alteration], validate_only: bool) -> list[ApiError | None]:
-    """Of each, in order."""
-    twice, stored, loggers = await ctx.compute(sort_out, wanted)
-    outcome = await ctx.broker.controller.configs.alter(stored, validate_only)
+async def apply_alterations(
+    ctx: Context, alterations: Sequence[Alteration], validate_only: bool
+) -> list[ApiError | None]:
+    """Apply the alterations and return the error of each, in request order."""
+    duplicates, stored, loggers = await ctx.compute(classify, alterations)
+    errors = await ctx.broker.controller.configs.alter(stored, validate_only)
     turns = Turns(ctx.broker.clock)
     for each in loggers:
         await turns.others()
-        outcome.append(_alter_loggers(ctx, each, validate_only))
-    return await ctx.compute(in_order, wanted, twice, zip([*stored, *loggers], outcome, strict=True))
+        errors.append(_alter_loggers(ctx, each, validate_only))
+    return await ctx.compute(
+        errors_in_request_order, alterations, duplicates, zip([*stored, *loggers], errors, strict=True)
+    )
 
 
-Name = tuple[int, str]
-"""Kind and name of a resource."""
+ResourceKey = tuple[int, str]
+"""A resource's type and name."""
 
 
-def sort_out(wanted: Sequence[Alteration]) -> tuple[Collection[Name], list[Alteration], list[Alteration]]:
-    """The resources that are named twice, and of the others the changes that are stored, and those of loggers."""
-    twice = repeated((each.kind, each.name) for each in wanted)
+def classify(
+    alterations: Sequence[Alteration],
+) -> tuple[Collection[ResourceKey], list[Alteration], list[Alteration]]:
+    """Return the duplicated resources, the alterations to store, and the alterations of log levels."""
+    duplicates = repeated((each.kind, each.name) for each in alterations)
     stored: list[Alteration] = []
     loggers: list[Alteration] = []
-    for each in wanted:
-        if (each.kind, each.name) not in twice:
+    for each in alterations:
+        if (each.kind, each.name) not in duplicates:
             is_logger = each.kind == Resource.BROKER_LOGGER and each.incremental
             (loggers if is_logger else stored).append(each)
-    return twice, stored, loggers
+    return duplicates, stored, loggers
 
 
-def in_order(
-    wanted: Iterable[Alteration],
-    twice: Iterable[Name],
-    outcome: Iterable[tuple[Alteration, ApiError | None]],
+def errors_in_request_order(
+    alterations: Iterable[Alteration],
+    duplicates: Iterable[ResourceKey],
+    errors: Iterable[tuple[Alteration, ApiError | None]],
 ) -> list[ApiError | None]:
-    by_name = {(each.kind, each.name): error for each, error in outcome}
-    for name in twice:
+    by_name = {(each.kind, each.name): error for each, error in errors}
+    for name in duplicates:
         by_name[name] = ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
-    return [by_name[each.kind, each.name] for each in wanted]
+    return [by_name[each.kind, each.name] for each in alterations]
 
 
-def _alter_loggers(ctx: Context, wanted: Alteration, validate_only: bool) -> ApiError | None:
+def _alter_loggers(ctx: Context, alteration: Alteration, validate_only: bool) -> ApiError | None:
     from pykbroker.server.cluster.broker_loggers import alter_levels
 
     try:
-        alter_levels(wanted, ctx.broker.id, validate_only)
+        alter_levels(alteration, ctx.broker.id, validate_only)
     except ApiError as error:
         return error
     return None
@@ -97,7 +108,7 @@ def _alter_loggers(ctx: Context, wanted: Alteration, validate_only: bool) -> Api
 def results(
     row: Callable[..., Row],
     resources: Sequence[alter_configs.AlterConfigsResource | incremental_alter_configs.AlterConfigsResource],
-    outcome: Sequence[ApiError | None],
+    errors: Sequence[ApiError | None],
 ) -> list[Row]:
     return [
         row(error_message=None, resource_type=each.resource_type, resource_name=each.resource_name)
@@ -108,5 +119,5 @@ def results(
             resource_type=each.resource_type,
             resource_name=each.resource_name,
         )
-        for each, error in zip(resources, outcome, strict=True)
+        for each, error in zip(resources, errors, strict=True)
     ]

@@ -1,7 +1,9 @@
-"""What a handler knows beside its request.
+"""The context that a handler receives together with its request.
 
-One Context belongs to one connection and is reused for its requests, which are handled strictly one after the other; a
-handler must not keep it beyond its answer.
+Each connection has one `Context` and reuses it, since its requests are handled strictly in sequence. A handler must not
+keep the context after it has responded.
+
+Kafka counterpart: RequestContext.
 """
 
 from __future__ import annotations
@@ -29,15 +31,15 @@ Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
 
 AtOnceOrLater = Union[T, Coroutine[Any, Any, T]]  # noqa: UP007 - mypy takes T | ... for no type
-"""What a handler returns: the response, or a coroutine that waits for what the response needs."""
+"""A handler's return type: the response, or a coroutine that returns it."""
 
 
-def nobody_hears(_connection: Connection, _what: str, _reason: str) -> None:
-    """In a test."""
+def ignore_warning(_connection: Connection, _what: str, _reason: str) -> None:
+    """Discard a warning about a client. This is the default for contexts that tests create."""
 
 
 class Cost(Protocol):
-    """What handlers and the dispatcher ask and tell while there are quotas (request_costs.py)."""
+    """The quota accounting of one request, as handlers and the dispatcher use it (request_costs.py)."""
 
     @property
     def bounds_changes(self) -> bool: ...
@@ -49,13 +51,16 @@ class Cost(Protocol):
 
 
 class Context:
-    """The request's surroundings.
+    """The broker, the connection and the header of the current request.
 
-    broker: the services (`.config .clock .metadata .replicas .controller .groups .producer_ids .store`).
-    version: API version of the request. client_id: as sent; None if null. correlation_id: as sent. is_long: the request is
-    large, or its answer is: what takes long is done beside the loop. reached: what Metadata says of the brokers to this
-    client, behind the brokers that it was made of. cost: of the request, while there are quotas.
-    software: name and version of the client's, as it has told them. complain: see `Dispatcher.complain`.
+    Attributes:
+        version: The request's API version.
+        is_large: The request or its response is large, so slow steps run in worker threads.
+        broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
+            client.
+        quota_usage: The request's quota accounting, or None while no quotas exist.
+        software: The name and version of the client software, from ApiVersions.
+        warn_about_client: Logs a rate-limited warning about the client.
     """
 
     __slots__ = (
@@ -77,7 +82,7 @@ class Context:
         broker: Services,
         connection: Connection,
         threads: RequestThreads | None = None,
-        complain: Callable[[Connection, str, str], None] = nobody_hears,
+        complain: Callable[[Connection, str, str], None] = ignore_warning,
     ) -> None:
         self.broker = broker
         self.connection = connection
@@ -92,32 +97,40 @@ class Context:
         self.complain = complain
 
     def allows(self, operation: AclOperation, kind: Kind, name: str) -> bool:
-        """May this client do that to the resource? Asked about what stands in no request; else the gate has (gate.py)."""
+        """Return whether the client may perform the operation on the resource.
+
+        Handlers need this only for resources that the request does not name. gate.py has already checked the others.
+        """
         rights = self.broker.rights
         return rights is None or rights.allows(self.connection, operation, kind, name)
 
     def allowed_topics(self, operation: AclOperation) -> Callable[[str], bool] | None:
-        """Whether he may do that to a topic of that name, also asked later; None: to all of them."""
+        """Return a predicate that authorizes the operation by topic name, or None if there is no authorizer.
+
+        Unlike the context, the predicate may be kept after the request.
+        """
         rights = self.broker.rights
         if rights is None:
             return None
         return partial(rights.allows, self.connection, operation, Kind.TOPIC)
 
     def changes_topics(self, told_since: int) -> Callable[[int], None]:
-        """Is called before so many partitions are created or deleted, and raises ApiError if the client may not now.
+        """Return a function that charges a number of partitions against the controller mutation quota.
 
-        told_since: the first version that knows that error. Others may, and have to wait afterwards.
+        It is called before the partitions are created or deleted. From request version `strict_since` on, it raises
+        THROTTLING_QUOTA_EXCEEDED if the quota is used up. Older clients do not know that error, so they proceed and are
+        throttled afterwards.
         """
         return unbounded if self.cost is None else partial(self.cost.mutate, self.version >= told_since)
 
     async def run_in_thread(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-        """Make a long answer in a worker thread. `work` only reads what nobody changes."""
+        """Run `work` in a worker thread and mark the request as large. `work` may read only data that does not change."""
         self.is_long = True
         threads = self._threads = self._threads or RequestThreads()
         return await threads.run(work, *arguments)
 
     async def compute(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-        """At once; for a large request as `run_in_thread`."""
+        """Run `work` in a worker thread if the request is large, and inline otherwise."""
         return await self.run_in_thread(work, *arguments) if self.is_long else work(*arguments)
 
     def ask(
@@ -128,34 +141,38 @@ class Context:
         answer: Callable[[Result], T],
         is_long: Callable[[Result], bool] = lambda _: False,
     ) -> AtOnceOrLater[T]:
-        """What a handler returns that has one question to the coordinator of a group or a transactional id.
+        """Submit one command to the coordinator of a group or transactional ID, and return the handler's response.
 
-        answer: makes the response of the coordinator's result; in a thread, if that came later and is_long says so. Raises:
-        ApiError as Coordinator.post.
+        Args:
+            respond: Builds the response from the coordinator's result.
+            is_large: Returns whether a result is large. If such a result had to be awaited, a worker thread builds the
+                response.
+
+        Raises:
+            ApiError: See `Coordinator.post`.
         """
         pending = coordinator.post(key, command)
-        return answer(pending.result) if pending.is_answered else self._answer(pending, answer, is_long)
+        return answer(pending.result) if pending.is_answered else self._await_result(pending, answer, is_long)
 
-    async def _answer(
+    async def _await_result(
         self,
         pending: Pending[Result] | Early[Result],
-        answer: Callable[[Result], T],
-        is_long: Callable[[Result], bool],
+        respond: Callable[[Result], T],
+        is_large: Callable[[Result], bool],
     ) -> T:
         result = await pending.wait()
-        self.is_long = self.is_long or is_long(result)
-        return await self.compute(answer, result)
+        self.is_long = self.is_long or is_large(result)
+        return await self.compute(respond, result)
 
     @property
     def controller_id(self) -> int:
-        """See Broker.controller_id."""
         return self.broker.controller_id
 
     def endpoint(self, broker_id: int) -> tuple[str, int] | None:
-        """Where this client reaches that broker, by the listener it came in by; None if that broker has no such listener.
+        """Return a broker's host and port on this client's listener, or None if the broker has no such listener.
 
-        Without advertised.listeners this broker's own address is the one at which the client reached it: right behind
-        0.0.0.0, port 0 and on several networks alike. Where it listens on a name, that is told.
+        Without advertised.listeners, this broker reports the address that the client connected to. That is correct for
+        0.0.0.0, for port 0 and on several networks. A listener that is bound to a host name reports that name.
         """
         broker = self.broker
         connection = self.connection

@@ -1,7 +1,8 @@
-"""What the four requests about delegation tokens have in common: who may make them.
+"""Checks that the four delegation token APIs share.
 
-Who has not logged in has none, and who has logged in with a token gets no further ones: else a stolen token would live for
-ever. To whom a token belongs stands in no request, so their handlers ask who may do what.
+Anonymous clients may not use these APIs. Nor may a client that authenticated with a token, or a stolen token could be
+extended forever. Tokens are not resources that gate.py can find in a request, so the handlers authorize access
+themselves.
 
 Kafka counterpart: KafkaApis.allowTokenRequests.
 """
@@ -18,22 +19,22 @@ if TYPE_CHECKING:
     from pykbroker.api.context import Context
     from pykbroker.server.security.tokens import DelegationTokens
 
-NEVER = -1  # the time in answers that are errors
+NEVER = -1  # the timestamp in error responses
 
 
 def check_may_ask(ctx: Context) -> None:
-    """Raises: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED."""
-    who = ctx.connection.principal
-    if who == ANONYMOUS or who.by_token:
+    """Raise DELEGATION_TOKEN_REQUEST_NOT_ALLOWED if the client is anonymous or authenticated with a token."""
+    principal = ctx.connection.principal
+    if principal == ANONYMOUS or principal.by_token:
         raise ApiError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
 
 
 def tokens_of(ctx: Context) -> DelegationTokens:
-    """Raises: DELEGATION_TOKEN_AUTH_DISABLED."""
+    """Return the token manager, or raise DELEGATION_TOKEN_AUTH_DISABLED."""
     tokens = ctx.broker.tokens
     if tokens is None:
         raise ApiError(
             ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED,
-            "This broker has no delegation tokens: give all brokers the same delegation.token.secret.key.",
+            "Delegation tokens are disabled. Set the same delegation.token.secret.key on all brokers.",
         )
     return tokens

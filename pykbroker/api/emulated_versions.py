@@ -33,13 +33,13 @@ KNOWN_APIS = dict(sorted((api.key, api) for api in (*APIS, *QUORUM_APIS)))
 
 def advertised_versions(broker: Services, release: Release) -> dict[int, Range]:
     """Return the version range of each API key that the release and pykbroker have in common."""
-    found = {}
+    versions = {}
     for api in APIS if broker.znodes.is_shared else KNOWN_APIS.values():
         lowest, highest = release.apis.get(api.name, (0, -1))
         lowest, highest = max(lowest, api.lowest), min(highest, api.highest)
         if lowest <= highest:
-            found[api.key] = lowest, highest
-    return found
+            versions[api.key] = lowest, highest
+    return versions
 
 
 def finalized_levels(broker: Services, release: Release) -> Mapping[str, int]:
@@ -55,8 +55,8 @@ def finalized_levels(broker: Services, release: Release) -> Mapping[str, int]:
 class EmulatingDispatcher(Dispatcher):
     """A dispatcher that accepts only the request versions of the emulated release from clients."""
 
-    def __init__(self, broker: Services, *around: Around) -> None:
-        super().__init__(broker, *around)
+    def __init__(self, broker: Services, *wrappers: Around) -> None:
+        super().__init__(broker, *wrappers)
         assert broker.config.release is not None
         self._release = broker.config.release
         self._accepted = advertised_versions(broker, self._release)
@@ -82,8 +82,8 @@ class EmulatingDispatcher(Dispatcher):
 
     def _bind_quorum_api(self, key: int, version: int) -> Bound:
         bound = Bound(KNOWN_APIS[key], version)
-        for around in self._around:
-            bound.handle = around(bound)
+        for wrapper in self._around:
+            bound.handle = wrapper(bound)
         self._bound[key, version] = bound
         return bound
 

@@ -1,17 +1,17 @@
-"""Which error a client is told: the one place where an API's errors are mapped by version.
+"""The mapping from internal error codes to those that clients receive, by API and version.
 
-Clients decide by the code alone whether they ask again, look for another broker or give up, and each takes the codes that it
-was written for. What the parts of the broker find is therefore not always what may leave it. Two kinds of rules:
+A client decides from the code alone whether to retry, look for another broker or give up, and it handles only the codes
+that it was written for. So a code is replaced in two cases:
 
-- Some states pass, and clients of some API take the plain code for the end: a Java consumer throws out of `poll()` when
-  SyncGroup answers COORDINATOR_LOAD_IN_PROGRESS. They get a code at which all of them ask again.
-- A code is younger than the API, and clients of its older versions do not know it.
+- The condition is temporary, but some clients treat its code as fatal in this API. For example, a Java consumer throws
+  from `poll()` when SyncGroup returns COORDINATOR_LOAD_IN_PROGRESS. The replacement is a code that all clients retry.
+- The code is newer than the request's version, so the client does not know it.
 
-The rules are Kafka's own where it has one (CoordinatorOperationExceptionHelper, GroupCoordinatorService, KafkaApis), and
-where it has none, what the Java clients, librdkafka, KafkaJS, Sarama and franz-go do decides. The message stays that of the
-error that was found, so that a person reads the true cause beside a code that is only fit for the client.
+The rules are Kafka's where it has one (CoordinatorOperationExceptionHelper, GroupCoordinatorService, KafkaApis). The
+others follow the behaviour of the Java clients, librdkafka, KafkaJS, Sarama and franz-go. The error message always
+describes the original error, so that users see the real cause.
 
-Errors that a gate or a fault of a test asks for do not come by here: they are told as they are.
+Authorization errors, and codes that a test injects by name, are sent unchanged.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from typing import NamedTuple
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-EACH = 1 << 15  # above all versions
+EACH = 1 << 15  # higher than every API version
 
 NONE = ErrorCode.NONE
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 UNAVAILABLE = ErrorCode.COORDINATOR_NOT_AVAILABLE
-ELSEWHERE = ErrorCode.NOT_COORDINATOR
+NOT_COORDINATOR = ErrorCode.NOT_COORDINATOR
 CONCURRENT = ErrorCode.CONCURRENT_TRANSACTIONS
-DISK = ErrorCode.KAFKA_STORAGE_ERROR
+STORAGE_ERROR = ErrorCode.KAFKA_STORAGE_ERROR
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 class Rule(NamedTuple):
-    """below: the first version that is told what was found."""
+    """Replace any of the `codes` with `replacement` in request versions lower than `below`."""
 
     found: tuple[ErrorCode, ...]
     told: ErrorCode
@@ -42,80 +42,84 @@ class Rule(NamedTuple):
 
 
 def fenced(below: int) -> Rule:
-    """PRODUCER_FENCED came late (KIP-588)."""
+    """Replace PRODUCER_FENCED for versions that predate it (KIP-588)."""
     return Rule((ErrorCode.PRODUCER_FENCED,), ErrorCode.INVALID_PRODUCER_EPOCH, below)
 
 
 def abortable(below: int) -> Rule:
-    """TRANSACTION_ABORTABLE came late (KIP-890)."""
+    """Replace TRANSACTION_ABORTABLE for versions that predate it (KIP-890)."""
     return Rule((ErrorCode.TRANSACTION_ABORTABLE,), ErrorCode.INVALID_TXN_STATE, below)
 
 
 def stale_epoch(below: int) -> Rule:
-    """STALE_MEMBER_EPOCH came with member epochs, which this API did not know at first (KIP-1319)."""
+    """Replace STALE_MEMBER_EPOCH for versions without member epochs (KIP-1319)."""
     return Rule((ErrorCode.STALE_MEMBER_EPOCH,), ErrorCode.ILLEGAL_GENERATION, below)
 
 
-def nameless_group(below: int) -> Rule:
-    """GROUP_ID_NOT_FOUND for a member of a group that there is not (KIP-848)."""
+def unknown_group(below: int) -> Rule:
+    """Replace GROUP_ID_NOT_FOUND for versions that predate it (KIP-848)."""
     return Rule((ErrorCode.GROUP_ID_NOT_FOUND,), ErrorCode.ILLEGAL_GENERATION, below)
 
 
-LOST_DISK = Rule((DISK,), ELSEWHERE)  # a coordinator that cannot use its log is replaced, or loads it anew
-SEEK_AGAIN = Rule((UNAVAILABLE, DISK), ELSEWHERE)
+# A coordinator that cannot use its log is replaced, or reloads the log.
+LOG_UNAVAILABLE = Rule((STORAGE_ERROR,), NOT_COORDINATOR)
+REDISCOVER_COORDINATOR = Rule((UNAVAILABLE, STORAGE_ERROR), NOT_COORDINATOR)
 
 RULES: Mapping[str, tuple[Rule, ...]] = {
-    # A missing topic could not be created just now. Sarama takes whatever it does not expect here for the end.
+    # Auto-creating a topic failed temporarily. Sarama treats every unexpected code here as fatal.
     "Metadata": (
-        Rule((ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT, DISK), ErrorCode.LEADER_NOT_AVAILABLE),
+        Rule(
+            (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT, STORAGE_ERROR),
+            ErrorCode.LEADER_NOT_AVAILABLE,
+        ),
     ),
-    # A producer that asks the same leader again takes NOT_ENOUGH_REPLICAS for that; from version 12 on it has to know of
-    # transactions that are still ending, since it no longer adds partitions itself.
+    # NOT_ENOUGH_REPLICAS makes a producer retry with the same leader. From version 12 on, it must receive
+    # CONCURRENT_TRANSACTIONS, because it no longer adds partitions to the transaction itself.
     "Produce": (
         Rule((CONCURRENT,), ErrorCode.NOT_ENOUGH_REPLICAS, below=12),
-        Rule((LOADING, UNAVAILABLE, ELSEWHERE), ErrorCode.NOT_ENOUGH_REPLICAS),
+        Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), ErrorCode.NOT_ENOUGH_REPLICAS),
         fenced(below=EACH),
         abortable(below=11),
-        Rule((DISK,), NOT_LEADER, below=4),
+        Rule((STORAGE_ERROR,), NOT_LEADER, below=4),
     ),
     "Fetch": (
-        Rule((DISK,), NOT_LEADER, below=6),
+        Rule((STORAGE_ERROR,), NOT_LEADER, below=6),
         Rule((ErrorCode.OFFSET_NOT_AVAILABLE,), NOT_LEADER, below=11),
     ),
     "ListOffsets": (
-        Rule((DISK,), NOT_LEADER, below=3),
+        Rule((STORAGE_ERROR,), NOT_LEADER, below=3),
         Rule((ErrorCode.OFFSET_NOT_AVAILABLE,), ErrorCode.LEADER_NOT_AVAILABLE, below=5),
     ),
-    "FindCoordinator": (Rule((DISK,), UNAVAILABLE),),
-    "OffsetCommit": (LOST_DISK, nameless_group(below=9)),
-    "OffsetFetch": (Rule((UNAVAILABLE, ELSEWHERE, DISK), LOADING),),  # offset_fetches.py says why
-    "JoinGroup": (SEEK_AGAIN,),  # Sarama gives up at COORDINATOR_NOT_AVAILABLE
-    "SyncGroup": (SEEK_AGAIN, Rule((LOADING,), ErrorCode.REBALANCE_IN_PROGRESS)),
-    # The member need not do anything about it: its session begins anew when the group is there.
-    "Heartbeat": (Rule((LOADING,), NONE), LOST_DISK),
-    "LeaveGroup": (LOST_DISK,),
-    "DescribeGroups": (LOST_DISK,),
-    "DeleteGroups": (LOST_DISK,),
-    "OffsetDelete": (LOST_DISK,),
-    "ConsumerGroupHeartbeat": (LOST_DISK,),
-    "ConsumerGroupDescribe": (LOST_DISK,),
-    # These two are asked of every broker: there is no other one to look for.
-    "ListGroups": (Rule((ELSEWHERE, DISK), UNAVAILABLE),),
-    "ListTransactions": (Rule((ELSEWHERE, UNAVAILABLE, DISK), LOADING),),
-    # An idempotent producer has no coordinator, and the Java one looks for it all the same if another one is to be asked.
-    "InitProducerId": (fenced(below=4), Rule((UNAVAILABLE, DISK), LOADING)),
-    "AddPartitionsToTxn": (fenced(below=2), LOST_DISK),
-    "AddOffsetsToTxn": (fenced(below=2), LOST_DISK),
-    "EndTxn": (fenced(below=2), LOST_DISK),
-    "DescribeTransactions": (LOST_DISK,),
-    # The coordinator of a Kafka throws at what it does not expect, and never ends the transaction.
-    "WriteTxnMarkers": (Rule((LOADING, UNAVAILABLE, ELSEWHERE), NOT_LEADER),),
+    "FindCoordinator": (Rule((STORAGE_ERROR,), UNAVAILABLE),),
+    "OffsetCommit": (LOG_UNAVAILABLE, unknown_group(below=9)),
+    "OffsetFetch": (Rule((UNAVAILABLE, NOT_COORDINATOR, STORAGE_ERROR), LOADING),),  # see offset_fetches.py
+    "JoinGroup": (REDISCOVER_COORDINATOR,),  # Sarama treats COORDINATOR_NOT_AVAILABLE as fatal
+    "SyncGroup": (REDISCOVER_COORDINATOR, Rule((LOADING,), ErrorCode.REBALANCE_IN_PROGRESS)),
+    # The member need not react to a loading coordinator: its session restarts when the group is loaded.
+    "Heartbeat": (Rule((LOADING,), NONE), LOG_UNAVAILABLE),
+    "LeaveGroup": (LOG_UNAVAILABLE,),
+    "DescribeGroups": (LOG_UNAVAILABLE,),
+    "DeleteGroups": (LOG_UNAVAILABLE,),
+    "OffsetDelete": (LOG_UNAVAILABLE,),
+    "ConsumerGroupHeartbeat": (LOG_UNAVAILABLE,),
+    "ConsumerGroupDescribe": (LOG_UNAVAILABLE,),
+    # These two are sent to every broker, so there is no other coordinator to find.
+    "ListGroups": (Rule((NOT_COORDINATOR, STORAGE_ERROR), UNAVAILABLE),),
+    "ListTransactions": (Rule((NOT_COORDINATOR, UNAVAILABLE, STORAGE_ERROR), LOADING),),
+    # An idempotent producer has no coordinator, but the Java client would look for one after these codes.
+    "InitProducerId": (fenced(below=4), Rule((UNAVAILABLE, STORAGE_ERROR), LOADING)),
+    "AddPartitionsToTxn": (fenced(below=2), LOG_UNAVAILABLE),
+    "AddOffsetsToTxn": (fenced(below=2), LOG_UNAVAILABLE),
+    "EndTxn": (fenced(below=2), LOG_UNAVAILABLE),
+    "DescribeTransactions": (LOG_UNAVAILABLE,),
+    # Kafka's transaction coordinator throws on an unexpected code, and then never completes the transaction.
+    "WriteTxnMarkers": (Rule((LOADING, UNAVAILABLE, NOT_COORDINATOR), NOT_LEADER),),
     "TxnOffsetCommit": (
         fenced(below=EACH),
         abortable(below=4),
-        nameless_group(below=6),
+        unknown_group(below=6),
         stale_epoch(below=6),
-        LOST_DISK,
+        LOG_UNAVAILABLE,
         Rule((CONCURRENT,), LOADING),
         Rule((LOADING,), UNAVAILABLE, below=2),  # KAFKA-7296
     ),
@@ -123,23 +127,23 @@ RULES: Mapping[str, tuple[Rule, ...]] = {
 
 
 def told(api: str, version: int, code: ErrorCode) -> ErrorCode:
-    """What clients get of what was found. The rules of an API apply one after the other."""
+    """Return the code that the client receives in place of `code`. An API's rules apply in order."""
     if not code:
         return code
-    for found, instead, below in RULES.get(api, ()):
-        if version < below and code in found:
-            code = instead
+    for codes, replacement, below in RULES.get(api, ()):
+        if version < below and code in codes:
+            code = replacement
     return code
 
 
 def told_each(api: str, version: int, codes: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
-    """The same of one code for all, or of one for each."""
+    """Apply `client_code` to one code or to a list of codes."""
     if isinstance(codes, ErrorCode):
         return told(api, version, codes)
     return [told(api, version, code) if code else code for code in codes] if any(codes) else codes
 
 
 def told_error(api: str, version: int, error: ApiError) -> ApiError:
-    """With the message of what was found."""
+    """Return the error with its code mapped for the client, keeping the original message."""
     code = told(api, version, error.code)
     return error if code is error.code else ApiError(code, error.message or error.code.meaning)

@@ -1,9 +1,13 @@
-"""One pass over the partitions of a fetch: what each of them gives, refuses, or leaves out.
+"""Read the partitions of a Fetch request once, without waiting.
 
-A partition gives what stands in the log, at most partition_max_bytes of it, all together at most max_bytes; but the first
-batch of the first partition that has one is always given whole (KIP-74). What goes beyond SEND_ABOVE is not read here but
-pointed to: the connection reads it as it sends it. That keeps a file open for each partition. While the broker has none to
-spare, an answer is read into memory instead, and ends at MOST_IN_MEMORY.
+Each partition returns at most partition_max_bytes, and all together at most max_bytes. As an exception, the first batch
+of the first partition with records is always returned in full (KIP-74).
+
+Records past the connection's limit of pending response bytes are not read here. The response refers to a file slice,
+which the connection reads while sending. That keeps one file open per partition, so while file descriptors are scarce
+the response is read into memory instead, up to `MAX_IN_MEMORY_BYTES`.
+
+Kafka counterpart: ReplicaManager.readFromLog.
 """
 
 from __future__ import annotations
@@ -38,7 +42,7 @@ from wire.messages.fetch import (
 
 FIRST_WITH_BATCHES = 4
 FIRST_WITH_ZSTD = 10
-FIRST_FROM_FOLLOWERS = 11
+FIRST_WITH_FOLLOWER_READS = 11
 MOST_IN_MEMORY = 2 * 1024 * 1024
 UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 
@@ -46,11 +50,15 @@ new_row = PartitionData.cls
 
 
 class Reading:
-    """What one pass over the partitions of a fetch gave.
+    """The result of reading the partitions of a fetch once.
 
-    byte_count: of all records. throttled_bytes: of those to followers at a bounded rate. at_once: something is worth an
-    answer whatever the byte count. watched: the partitions that can bring more, with what `reached` said at the reading.
-    rests: the reader knows all of them as they are.
+    Attributes:
+        responses: Each partition that needs an entry in the response, with that entry.
+        byte_count: The size of all records read.
+        throttled_bytes: The part of `byte_count` that counts towards the replication throttle.
+        respond_now: The response must be sent now, even with fewer than min_bytes.
+        watched: The partitions that may get more records, each with its `read_progress` at the time of the read.
+        is_idle: The fetcher already knows the current state of every partition.
     """
 
     __slots__ = ("answers", "at_once", "byte_count", "rests", "throttled_bytes", "watched")
@@ -69,113 +77,146 @@ def read(
     request: FetchRequest,
     partitions: Sequence[SessionPartition],
     isolation: int,
-    reading: Reading,
+    fetch_pass: Reading,
 ) -> Reading:
-    """Add these partitions, in order, until max_bytes are used up; the rest is still asked for its offsets."""
+    """Read the partitions in order and add them to `fetch_pass`. Once max_bytes is used up, the rest return only offsets."""
     aborted: Sequence[AbortedTransaction] | None = [] if isolation == READ_COMMITTED else None
-    left = max(0, min(request.max_bytes, ctx.broker.fetches.max_bytes) - reading.byte_count)
-    answers = reading.answers
-    nearest = ctx.broker.replicas.rules.reads_nearest
+    remaining_bytes = max(0, min(request.max_bytes, ctx.broker.fetches.max_bytes) - fetch_pass.byte_count)
+    responses = fetch_pass.answers
+    reads_from_followers = ctx.broker.replicas.rules.reads_nearest
     may_read = None if isolation == READ_ALL else ctx.allowed_topics(AclOperation.READ)
-    for wanted in partitions:
+    for requested in partitions:
         try:
             if may_read is not None:
-                check_allowed(ctx, wanted, may_read)
-            partition = find(ctx, wanted)
-            if wanted.is_told and is_quiet(partition, wanted, isolation):
-                reading.watched.append((partition, reached(partition, isolation)))
-                reading.rests = reading.rests and not partition.in_doubt
+                authorize_read(ctx, requested, may_read)
+            partition = find(ctx, requested)
+            if requested.is_told and is_unchanged(partition, requested, isolation):
+                fetch_pass.watched.append((partition, reached(partition, isolation)))
+                fetch_pass.rests = fetch_pass.rests and not partition.in_doubt
                 continue
-            reading.rests = False
-            if nearest and isolation != READ_ALL and (row := sent_elsewhere(ctx, partition, wanted, request)):
-                reading.at_once = True
-                answers.append((wanted, row))
+            fetch_pass.rests = False
+            if (
+                reads_from_followers
+                and isolation != READ_ALL
+                and (row := preferred_replica_row(ctx, partition, requested, request))
+            ):
+                fetch_pass.at_once = True
+                responses.append((requested, row))
                 continue
-            if isolation == READ_ALL and partition.sends_throttled and is_held_back(ctx, partition, request):
-                got = read_one(ctx, partition, wanted, 0, isolation, 1)  # no room for a record
+            if (
+                isolation == READ_ALL
+                and partition.sends_throttled
+                and is_follower_throttled(ctx, partition, request)
+            ):
+                # Return only the offsets, no records.
+                result = read_partition(ctx, partition, requested, 0, isolation, 1)
             else:
-                got = read_one(ctx, partition, wanted, left, isolation, reading.byte_count)
+                result = read_partition(
+                    ctx, partition, requested, remaining_bytes, isolation, fetch_pass.byte_count
+                )
         except FAILURES as error:
-            row = refused(ctx, wanted, error)
-            # A follower hears of a new topic before its leader may have, and asks again soon.
-            reading.at_once = reading.at_once or isolation == READ_ALL or row.error_code not in UNKNOWN
-            answers.append((wanted, row))
+            row = refused(ctx, requested, error)
+            # A client can learn of a new topic before its leader does. For a consumer, that error waits for max_wait_ms.
+            # A follower gets it at once and retries soon.
+            fetch_pass.at_once = fetch_pass.at_once or isolation == READ_ALL or row.error_code not in UNKNOWN
+            responses.append((requested, row))
             continue
-        records = got.records
+        records = result.records
         row = new_row()
-        row.partition_index = wanted.index
-        row.high_watermark = got.high_watermark
-        row.last_stable_offset = got.last_stable_offset
-        row.log_start_offset = got.log_start_offset
+        row.partition_index = requested.index
+        row.high_watermark = result.high_watermark
+        row.last_stable_offset = result.last_stable_offset
+        row.log_start_offset = result.log_start_offset
         row.aborted_transactions = (
-            [AbortedTransaction(producer_id=producer, first_offset=first) for producer, first in got.aborted]
-            if got.aborted
+            [
+                AbortedTransaction(producer_id=producer, first_offset=first)
+                for producer, first in result.aborted
+            ]
+            if result.aborted
             else aborted
         )
         row.records = records
-        answers.append((wanted, row))
+        responses.append((requested, row))
         if records:
-            left = max(0, left - len(records))
-            reading.byte_count += len(records)
+            remaining_bytes = max(0, remaining_bytes - len(records))
+            fetch_pass.byte_count += len(records)
             if isolation == READ_ALL and partition.sends_throttled:
-                reading.throttled_bytes += len(records)
-            if wanted.fetch_offset < partition.log.segments[-1].base_offset:
-                reading.at_once = True  # a read ends with its segment: waiting would not add to this one
-        elif got.diverging is not None:
-            epoch, end_offset = got.diverging
+                fetch_pass.throttled_bytes += len(records)
+            if requested.fetch_offset < partition.log.segments[-1].base_offset:
+                fetch_pass.at_once = (
+                    True  # A read stops at the end of a segment, so waiting would add nothing.
+                )
+        elif result.diverging is not None:
+            epoch, end_offset = result.diverging
             row.diverging_epoch = EpochEndOffset(epoch=epoch, end_offset=end_offset)
             row.aborted_transactions = None
-            reading.at_once = True
-        elif wanted.fetch_offset < got.last_stable_offset and min(wanted.max_bytes, left) > 0:
-            # A batch that does not fit goes with its list (ReplicaManager.readFromLog).
+            fetch_pass.at_once = True
+        elif (
+            requested.fetch_offset < result.last_stable_offset
+            and min(requested.max_bytes, remaining_bytes) > 0
+        ):
+            # The next batch did not fit. Kafka then returns no aborted transactions (ReplicaManager.readFromLog).
             row.aborted_transactions = None
-            if reading.byte_count and partition.log.pool.is_crowded:
-                reading.at_once = True  # waiting would not make room for it
+            if fetch_pass.byte_count and partition.log.pool.is_crowded:
+                fetch_pass.at_once = True  # waiting would not make the batch fit
         elif isolation == READ_ALL:
-            if wanted.sent_high_watermark < got.high_watermark:
-                # Its consumers wait for that; or it may be the next leader, and alone then: it could not find out itself.
-                reading.at_once |= nearest or not partition.was_committed(wanted.sent_high_watermark)
-            if 0 <= wanted.sent_log_start_offset < got.log_start_offset:
-                reading.at_once = True  # who has deleted records waits for all replicas
-        seen = got.high_watermark if isolation == READ_UNCOMMITTED else reached(partition, isolation)
-        reading.watched.append((partition, seen))
-    return reading
+            if requested.sent_high_watermark < result.high_watermark:
+                # Send a new high watermark at once if consumers read from this follower, or if it may become the only
+                # replica and leader, when it could not work out the committed offset itself.
+                fetch_pass.at_once |= reads_from_followers or not partition.was_committed(
+                    requested.sent_high_watermark
+                )
+            if 0 <= requested.sent_log_start_offset < result.log_start_offset:
+                fetch_pass.at_once = True  # DeleteRecords waits for all replicas
+        progress = result.high_watermark if isolation == READ_UNCOMMITTED else reached(partition, isolation)
+        fetch_pass.watched.append((partition, progress))
+    return fetch_pass
 
 
 def reached(partition: Partition, isolation: int) -> int:
-    """Another number when there is more for a reader of this isolation; to a follower a later high watermark is more."""
+    """Return a number that changes when this reader has new records or, for a follower, a new high watermark."""
     upto = partition.readable_upto(isolation)
     return upto + partition.high_watermark if isolation == READ_ALL else upto
 
 
-def is_quiet(partition: Partition, wanted: SessionPartition, isolation: int) -> bool:
-    """Would the session leave out its row? A fetcher may have thousands of partitions, and records for one."""
+def is_unchanged(partition: Partition, requested: SessionPartition, isolation: int) -> bool:
+    """Return whether the session would omit this partition from the response.
+
+    This shortcut matters because a fetcher may have thousands of partitions and new records in only one.
+    """
     return (
-        wanted.fetch_offset == partition.readable_upto(isolation)
-        and wanted.sent_high_watermark == partition.high_watermark
-        and wanted.sent_log_start_offset == partition.log_start_offset
+        requested.fetch_offset == partition.readable_upto(isolation)
+        and requested.sent_high_watermark == partition.high_watermark
+        and requested.sent_log_start_offset == partition.log_start_offset
         and partition.is_leader
-        and wanted.current_leader_epoch in (NO_EPOCH, partition.leader_epoch)
+        and requested.current_leader_epoch in (NO_EPOCH, partition.leader_epoch)
     )
 
 
-def read_one(
-    ctx: Context, partition: Partition, wanted: SessionPartition, left: int, isolation: int, byte_count: int
+def read_partition(
+    ctx: Context,
+    partition: Partition,
+    requested: SessionPartition,
+    remaining_bytes: int,
+    isolation: int,
+    byte_count: int,
 ) -> PartitionRead:
-    """left, byte_count: bytes that the answer may still take, and has. Raises: ApiError, OSError."""
+    """Read one partition for a response that has `byte_count` bytes so far and may take `remaining_bytes` more."""
     min_one = not byte_count
-    epoch = wanted.current_leader_epoch  # every negative number means none (FetchRequest.optionalEpoch)
-    from_any = (
-        partition.role is Role.SUSPENDED if isolation == READ_ALL else ctx.version >= FIRST_FROM_FOLLOWERS
+    epoch = requested.current_leader_epoch  # Every negative epoch means "none" (FetchRequest.optionalEpoch).
+    allow_follower = (
+        partition.role is Role.SUSPENDED
+        if isolation == READ_ALL
+        else ctx.version >= FIRST_WITH_FOLLOWER_READS
     )
-    partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, from_any)
-    if wanted.fetch_offset > partition.log.log_end_offset:
-        # This replica has not come that far, which says nothing of the leader. A consumer that heard OFFSET_OUT_OF_RANGE
-        # would begin anew at one end of the log, and repeat records or pass them by.
+    partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, allow_follower)
+    if requested.fetch_offset > partition.log.log_end_offset:
+        # This replica may simply lag behind the real leader. OFFSET_OUT_OF_RANGE would make a consumer reset its offset,
+        # and then repeat or skip records.
         if not partition.is_leader:
             raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
         if isolation != READ_ALL and (partition.has_doubt() or partition.is_cut_off()):
-            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"another broker may lead {partition} by now")
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} may have a newer leader.")
     if ctx.version < FIRST_WITH_ZSTD:
         if (
             partition.settings.compression_type == "zstd"
@@ -186,30 +227,31 @@ def read_one(
             if not partition.settings.message_downconversion_enable:
                 raise ApiError(
                     ErrorCode.UNSUPPORTED_VERSION,
-                    f"{partition.topic} has message.downconversion.enable=false, and Fetch v{ctx.version} needs it",
+                    f"Fetch v{ctx.version} needs down-conversion, but {partition.topic} has"
+                    " message.downconversion.enable=false.",
                 )
-            left, min_one = 0, False  # message_sets.py adds the records
-    limit, epoch = min(wanted.max_bytes, left), max(wanted.last_fetched_epoch, NO_EPOCH)
-    at_once = max(0, SEND_ABOVE - byte_count)
+            remaining_bytes, min_one = 0, False  # message_sets.py adds the records
+    limit, epoch = min(requested.max_bytes, remaining_bytes), max(requested.last_fetched_epoch, NO_EPOCH)
+    inline_bytes = max(0, SEND_ABOVE - byte_count)
     if partition.log.pool.is_crowded:
-        limit = at_once = min(limit, max(0, MOST_IN_MEMORY - byte_count))
-    return partition.read(wanted.fetch_offset, limit, isolation, min_one, epoch, at_once)
+        limit = inline_bytes = min(limit, max(0, MOST_IN_MEMORY - byte_count))
+    return partition.read(requested.fetch_offset, limit, isolation, min_one, epoch, inline_bytes)
 
 
-def sent_elsewhere(
-    ctx: Context, partition: Partition, wanted: SessionPartition, request: FetchRequest
+def preferred_replica_row(
+    ctx: Context, partition: Partition, requested: SessionPartition, request: FetchRequest
 ) -> PartitionData | None:
-    """The row that names a replica in the consumer's rack (KIP-392); None if this one is the nearest that it has."""
+    """Return an entry that redirects the consumer to a replica in its rack (KIP-392), or None if it should read here."""
     if partition.followers is None or not request.rack_id:
         return None
     racks = {each.id: each.rack for each in ctx.broker.metadata.image.brokers.values()}
-    replica = nearest_replica(partition.followers, request.rack_id, wanted.fetch_offset, racks)
+    replica = nearest_replica(partition.followers, request.rack_id, requested.fetch_offset, racks)
     if replica is None:
         return None
-    epoch = wanted.current_leader_epoch
+    epoch = requested.current_leader_epoch
     partition.check_leader(epoch if epoch >= 0 else NO_EPOCH)
     return PartitionData(
-        partition_index=wanted.index,
+        partition_index=requested.index,
         high_watermark=partition.high_watermark,
         last_stable_offset=partition.last_stable_offset,
         log_start_offset=partition.log_start_offset,
@@ -219,47 +261,51 @@ def sent_elsewhere(
     )
 
 
-def is_held_back(ctx: Context, partition: Partition, request: FetchRequest) -> bool:
-    """A follower outside the ISR waits while more was sent than leader.replication.throttled.rate allows (KIP-73)."""
+def is_follower_throttled(ctx: Context, partition: Partition, request: FetchRequest) -> bool:
+    """Return whether the follower is outside the ISR and leader.replication.throttled.rate is exceeded (KIP-73)."""
     if request.replica_state.replica_id in partition.isr:
         return False
     return ctx.broker.replicas.throttles.sending.wait_ms(ctx.broker.clock.monotonic_ms()) > 0
 
 
-def check_allowed(ctx: Context, wanted: SessionPartition, may_read: Callable[[str], bool]) -> None:
-    """Raises: ApiError TOPIC_AUTHORIZATION_FAILED, whether or not there is such a topic."""
-    name = wanted.topic or ctx.broker.metadata.image.topic_names.get(wanted.topic_id)
+def authorize_read(ctx: Context, requested: SessionPartition, may_read: Callable[[str], bool]) -> None:
+    """Raise TOPIC_AUTHORIZATION_FAILED if the client may not read the topic, whether or not the topic exists."""
+    name = requested.topic or ctx.broker.metadata.image.topic_names.get(requested.topic_id)
     if name is not None and not may_read(name):
         if ctx.broker.rights is not None:
             ctx.broker.rights.report_refusal(ctx.connection, "Fetch", AclOperation.READ, Kind.TOPIC, name)
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def find(ctx: Context, wanted: SessionPartition) -> Partition:
-    """Raises: ApiError UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER."""
+def find(ctx: Context, requested: SessionPartition) -> Partition:
+    """Return the local partition, looked up by topic name or, from version 13 on, by topic ID.
+
+    Raises:
+        ApiError: UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER.
+    """
     replicas = ctx.broker.replicas
     if ctx.version < 13:
-        assert wanted.topic is not None
-        return replicas.partition(wanted.topic, wanted.index)
-    if wanted.topic is None:
-        wanted.topic = ctx.broker.metadata.image.topic_names.get(wanted.topic_id)
-        if wanted.topic is None:
+        assert requested.topic is not None
+        return replicas.partition(requested.topic, requested.index)
+    if requested.topic is None:
+        requested.topic = ctx.broker.metadata.image.topic_names.get(requested.topic_id)
+        if requested.topic is None:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
     try:
-        return replicas.partition_by_id(wanted.topic_id, wanted.index)
+        return replicas.partition_by_id(requested.topic_id, requested.index)
     except ApiError as error:
         if error.code != ErrorCode.UNKNOWN_TOPIC_ID:
             raise
-        # The session saw the topic, and now it is another one of the same name, or gone.
-        replicas.partition(wanted.topic, wanted.index)
+        # The session knew this topic, which has since been deleted or recreated with another ID.
+        replicas.partition(requested.topic, requested.index)
         raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID) from None
 
 
-def refused(ctx: Context, wanted: SessionPartition, error: ApiError | OSError) -> PartitionData:
-    """The row of a partition that could not be read: no offsets, no records."""
+def refused(ctx: Context, requested: SessionPartition, error: ApiError | OSError) -> PartitionData:
+    """Return the entry of a partition that could not be read."""
     code = told("Fetch", ctx.version, code_of(error))
     row = PartitionData(
-        partition_index=wanted.index,
+        partition_index=requested.index,
         error_code=int(code),
         high_watermark=-1,
         last_stable_offset=-1,
@@ -267,6 +313,6 @@ def refused(ctx: Context, wanted: SessionPartition, error: ApiError | OSError) -
         records=b"",
     )
     if ctx.version >= 16 and code in LEADER_ERRORS:
-        leader, epoch = current_leader(ctx, wanted.topic, wanted.index)
+        leader, epoch = current_leader(ctx, requested.topic, requested.index)
         row.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
     return row

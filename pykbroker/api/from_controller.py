@@ -1,17 +1,17 @@
-"""What the controller's requests have in common: from whom they are taken.
+"""Validation of the controller's requests: LeaderAndIsr, StopReplica and UpdateMetadata.
 
-They come in by the same port as those of clients, and could delete every log. A broker whose znodes nobody shares is its own
-controller and takes none. Others want to hear the epoch of their registration, which is told to nobody but brokers, and an
-epoch of the controller that is not over; but the first is a small number that can be guessed. Kafka relies on authorization
-alone. Before logs are deleted the store is asked, too.
+These requests arrive on the same port as client requests and could delete every log. Kafka protects them with ACLs
+alone. Here they must also pass these checks:
 
-A controller may hear of a new registration before the broker itself has come to know its epoch: after a lost session, its
-orders come while the broker still reads what the cluster looks like. Kafka's controller never repeats an order that was
-refused. So one for a later registration than is known here is held against the store, which has the latest.
-
-A controller gives one order at a time. When it gets no answer, it gives up that connection and goes on over a new one, and
-what it has said first may still come last: a topic that was deleted since would be back. So an order is taken only if no
-other one has come over a newer connection. Its connection is closed, and a controller that still waits there asks again.
+1. A standalone broker is its own controller and rejects them all.
+2. The broker epoch must be that of this broker's registration, which clients are never sent. After a lost session, the
+   controller can see the new registration while this broker is still loading the metadata, and Kafka's controller never
+   repeats a rejected request. So an epoch newer than the known one is compared with the metadata store.
+3. The controller epoch must not be stale.
+4. No controller request may have arrived on a newer connection. The controller sends one request at a time, and after a
+   timeout it continues on a new connection. The abandoned request can still arrive last, and could restore a deleted
+   topic. Its connection is closed, so a controller that still waits there retries.
+5. A log is deleted only if the metadata store agrees, because a broker epoch is a small number that can be guessed.
 """
 
 from __future__ import annotations
@@ -36,35 +36,42 @@ if TYPE_CHECKING:
     from wire.messages.stop_replica import StopReplicaRequest
     from wire.messages.update_metadata import UpdateMetadataRequest
 
-    Order = LeaderAndIsrRequest | StopReplicaRequest | UpdateMetadataRequest
+    ControllerRequest = LeaderAndIsrRequest | StopReplicaRequest | UpdateMetadataRequest
 
 logger = get_logger(__name__)
 
 
-async def check(ctx: Context, request: Order) -> None:
-    """Raises: ApiError CLUSTER_AUTHORIZATION_FAILED, STALE_BROKER_EPOCH, STALE_CONTROLLER_EPOCH, KAFKA_STORAGE_ERROR;
-    ProtocolError.
+async def check(ctx: Context, request: ControllerRequest) -> None:
+    """Raise an error unless the request passes checks 1 to 4 of the module docstring.
+
+    Raises:
+        ApiError: CLUSTER_AUTHORIZATION_FAILED, STALE_BROKER_EPOCH, STALE_CONTROLLER_EPOCH or KAFKA_STORAGE_ERROR.
+        ProtocolError: A later request has overtaken this one.
     """
     broker = ctx.broker
     if not broker.znodes.is_shared:
-        raise ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "this broker is its own controller")
+        raise ApiError(
+            ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "A standalone broker accepts no controller requests."
+        )
     registered = broker.registration.current
     if (registered is None or request.broker_epoch != registered.epoch) and (
         (registered is not None and request.broker_epoch < registered.epoch)
-        or request.broker_epoch != await stored_epoch(broker)
+        or request.broker_epoch != await stored_broker_epoch(broker)
     ):
-        raise ApiError(ErrorCode.STALE_BROKER_EPOCH, "the request is not for this registration of the broker")
+        raise ApiError(
+            ErrorCode.STALE_BROKER_EPOCH, "The broker epoch is not that of the current registration."
+        )
     if request.controller_epoch < broker.metadata.image.controller_epoch:
-        raise ApiError(ErrorCode.STALE_CONTROLLER_EPOCH, "another controller has been elected since")
-    if not request.topic_states:  # it may only ask for a sign of life, over a connection of its own
+        raise ApiError(ErrorCode.STALE_CONTROLLER_EPOCH, "A newer controller has been elected.")
+    if not request.topic_states:  # possibly a liveness probe, which has its own connection
         return
     if ctx.connection.number < broker.registration.ordered_over:
-        raise ProtocolError("an order of the controller has come after later ones, which it must not undo")
+        raise ProtocolError("its controller request arrived after newer ones, which it must not undo")
     broker.registration.ordered_over = ctx.connection.number
 
 
-async def stored_epoch(broker: Services) -> int | None:
-    """Of the registration that this broker's session holds; None if it holds none. Raises: ApiError KAFKA_STORAGE_ERROR."""
+async def stored_broker_epoch(broker: Services) -> int | None:
+    """Return the broker epoch that the metadata store has for this broker's session, or None if it is not registered."""
     path = broker_path(broker.id)
     with asking_store():
         await broker.store.sync(path)
@@ -73,43 +80,50 @@ async def stored_epoch(broker: Services) -> int | None:
 
 
 def check_names(request: LeaderAndIsrRequest | StopReplicaRequest) -> None:
-    """The topics' names become those of directories and znodes. Raises: ApiError INVALID_REQUEST."""
+    """Raise INVALID_REQUEST for an invalid topic name, because the names become directories and znodes."""
     for topic in request.topic_states:
         if reason := invalid_topic_name(topic.topic_name):
             raise ApiError(ErrorCode.INVALID_REQUEST, reason)
 
 
-async def logs_to_keep(ctx: Context, doomed: list[tuple[str, int]]) -> set[tuple[str, int]]:
-    """Those of these partitions, which are to be deleted here, that the store says stay. Raises: ApiError."""
+async def logs_to_keep(ctx: Context, to_delete: list[tuple[str, int]]) -> set[tuple[str, int]]:
+    """Return the partitions among `to_delete` that the metadata store still assigns to this broker."""
     broker = ctx.broker
-    if not doomed:
+    if not to_delete:
         return set()
-    held = {name: broker.replicas.held_id(name) for name, _ in doomed}
+    local_ids = {name: broker.replicas.held_id(name) for name, _ in to_delete}
     with asking_store():
-        staying = await staying_topics(broker.store, held)
-    # Topics that came while the store was asked:
-    anew = {name for name, before in held.items() if broker.replicas.held_id(name) not in (None, before)}
+        staying = await staying_topics(broker.store, local_ids)
+    # These topics were created or recreated while the store was being read.
+    recreated = {
+        name for name, before in local_ids.items() if broker.replicas.held_id(name) not in (None, before)
+    }
 
-    def stays(name: str, index: int) -> bool:
-        if name in anew:
+    def is_assigned_here(name: str, index: int) -> bool:
+        if name in recreated:
             return True
         topic = staying.get(name)
         if topic is None or not topic.keeps(broker.id, index):
             return False
-        return held[name] == topic.topic_id or None in (held[name], topic.topic_id)
+        return local_ids[name] == topic.topic_id or None in (local_ids[name], topic.topic_id)
 
-    kept = {place for place in doomed if stays(*place)}
+    kept = {partition for partition in to_delete if is_assigned_here(*partition)}
     if kept:
         logger.warning(
-            "refused a late order to delete logs that are to stay: %s-%d (%d in all)", *min(kept), len(kept)
+            "Rejecting a stale controller request to delete %s-%d: the replica is still assigned to this broker"
+            " (%d such replicas)",
+            *min(kept),
+            len(kept),
         )
     return kept
 
 
 @contextmanager
 def asking_store() -> Iterator[None]:
-    """An order that the store cannot confirm fails as a whole, and comes again. Raises: ApiError KAFKA_STORAGE_ERROR."""
+    """Convert a metadata store failure into KAFKA_STORAGE_ERROR, which fails the whole request so that it is sent again."""
     try:
         yield
     except (ZkError, MalformedZnode) as error:
-        raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"the store cannot be asked: {error}") from error
+        raise ApiError(
+            ErrorCode.KAFKA_STORAGE_ERROR, f"The metadata store is unavailable: {error}"
+        ) from error

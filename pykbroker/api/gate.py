@@ -1,16 +1,18 @@
-"""A gate in front of the handlers: who may do what.
+"""Authorization of requests before they reach their handlers.
 
-What a request does to which resources stands in the table of APIs; the gate is asked about each of them before the handler
-is called. What is refused is taken out of the request, and its errors are put into the answer:
+The API table (served_versions.py) lists the permissions that each API requires. Denied resources are removed from the
+request, and their errors are merged into the response:
 
-    Produce(orders, salaries) --> WRITE on orders: yes, on salaries: no --> the handler appends to orders
-                              <-- both rows, one with TOPIC_AUTHORIZATION_FAILED
+    Produce(orders, salaries) --> WRITE on orders: allowed, on salaries: denied --> the handler appends to orders
+                              <-- an entry for each topic, one with TOPIC_AUTHORIZATION_FAILED
 
-A refused group, transactional id or cluster refuses the request as a whole. Where an answer lists what the request did not
-name (all topics, all groups), what the client may not see is left out.
+If the cluster, or the request's only group or transactional ID, is denied, the whole request fails. A response that
+lists resources which the request did not name, such as all topics, omits those that the client may not see.
 
-Handlers ask only about resources that their requests do not name, by `Context.allows`. A broker without an authorizer has no
-gate, and calls the handlers themselves (`dispatch.Around`).
+Handlers authorize only the resources that cannot be found in their request, with `Context.allows`. A broker without an
+authorizer does not install this wrapper.
+
+Kafka counterpart: the AuthHelper calls in each handler of KafkaApis.
 """
 
 from __future__ import annotations
@@ -34,15 +36,15 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-REFUSED = {
+AUTHORIZATION_ERRORS = {
     Kind.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     Kind.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
     Kind.CLUSTER: ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
     Kind.TRANSACTIONAL_ID: ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     Kind.DELEGATION_TOKEN: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
-    Kind.USER: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,  # only about tokens
+    Kind.USER: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,  # user resources exist only for tokens
 }
-RIGHTS = {
+OPERATIONS_FIELDS = {
     Kind.TOPIC: "topic_authorized_operations",
     Kind.GROUP: "authorized_operations",
     Kind.CLUSTER: "cluster_authorized_operations",
@@ -50,143 +52,147 @@ RIGHTS = {
 FETCH, METADATA = 1, 3
 
 
-def guard(rights: ClientRights) -> Around:
-    return partial(Guard, rights)
+def guard(authorizer: ClientRights) -> Around:
+    return partial(AuthorizingHandler, authorizer)
 
 
-class Refusal(NamedTuple):
-    """A part of a request. need: what its client may not; None: another part has it refused."""
+class Denial(NamedTuple):
+    """A denied part of a request. `need` is the missing permission, or None if it fails because another part did."""
 
     request: Any
     code: ErrorCode
     need: Need | None = None
 
 
-Refusals = list[Refusal]
+Denials = list[Denial]
 
 
-class Guard:
-    """The gate in front of one (API, version); called as the handler is."""
+class AuthorizingHandler:
+    """A wrapper that authorizes the requests of one API version and is called like its handler."""
 
-    def __init__(self, rights: ClientRights, bound: Bound) -> None:
-        self._rights = rights
+    def __init__(self, authorizer: ClientRights, bound: Bound) -> None:
+        self._authorizer = authorizer
         self._bound = bound
         self._handle: Callable[[Context, Any], Any] = bound.handle
-        self._needs = bound.api.needs
-        self._hide = PARTLY_HIDDEN.get(bound.api.key)
+        self._permissions = bound.api.needs
+        self._redact = PARTLY_HIDDEN.get(bound.api.key)
         request, response = bound.api.messages()
-        self._asked, self._told = (
+        self._request_fields, self._response_fields = (
             [each.name for each in message.fields if each.name in NAMED and bound.version in each.versions]
             for message in (request, response)
         )
 
     def __call__(self, ctx: Context, request: Any) -> Any:
         if ctx.is_long:
-            return self._serve_long(ctx, request)
-        admitted, refusals = self._admit(ctx, request)
-        if refusals:
-            self._tell(ctx, refusals)
-        response = None if admitted is None else self._handle(ctx, admitted)
+            return self._handle_large(ctx, request)
+        authorized, denials = self._authorize(ctx, request)
+        if denials:
+            self._log_denials(ctx, denials)
+        response = None if authorized is None else self._handle(ctx, authorized)
         if response is not None and response.__class__ is not self._bound.cls:
-            return self._wait(ctx, response, refusals)
-        return self._complete(ctx, response, refusals)
+            return self._await_response(ctx, response, denials)
+        return self._complete(ctx, response, denials)
 
-    async def _serve_long(self, ctx: Context, request: Any) -> Any:
-        admitted, refusals = await ctx.compute(self._admit, ctx, request)
-        self._tell(ctx, refusals)
-        response = None if admitted is None else self._handle(ctx, admitted)
-        return await self._wait(ctx, response, refusals)
+    async def _handle_large(self, ctx: Context, request: Any) -> Any:
+        authorized, denials = await ctx.compute(self._authorize, ctx, request)
+        self._log_denials(ctx, denials)
+        response = None if authorized is None else self._handle(ctx, authorized)
+        return await self._await_response(ctx, response, denials)
 
-    async def _wait(self, ctx: Context, response: Any, refusals: Refusals) -> Any:
+    async def _await_response(self, ctx: Context, response: Any, denials: Denials) -> Any:
         if isinstance(response, Awaitable):
             response = await response
-        return await ctx.compute(self._complete, ctx, response, refusals)
+        return await ctx.compute(self._complete, ctx, response, denials)
 
-    def _admit(self, ctx: Context, request: Any) -> tuple[Any | None, Refusals]:
-        """What the handler is to do of the request, None for nothing, and the rest."""
-        admitted = request
-        refusals: Refusals = []
-        if not self._needs:
-            return admitted, refusals
+    def _authorize(self, ctx: Context, request: Any) -> tuple[Any | None, Denials]:
+        """Split the request into the authorized part (None if there is none) and the denied parts."""
+        authorized = request
+        denials: Denials = []
+        if not self._permissions:
+            return authorized, denials
         if self._bound.api.key == FETCH and not by_follower(ctx, request, ""):
-            return admitted, refusals  # the handler asks, also about the topics that a session remembers
+            # The handler authorizes consumers, because a fetch session has topics that the request omits.
+            return authorized, denials
         names = ctx.broker.metadata.image.topic_names
-        for need in self._needs:
-            admitted, left = part(admitted, self._asked, need.kind, names, self._test(ctx, request, need))
-            if left is None:
+        for need in self._permissions:
+            authorized, denied = part(
+                authorized, self._request_fields, need.kind, names, self._permission_check(ctx, request, need)
+            )
+            if denied is None:
                 continue
-            refusals.append(Refusal(left, REFUSED[need.told_as or need.kind], need))
-            if admitted is not None and need.together:
-                refusals.append(Refusal(admitted, ErrorCode.OPERATION_NOT_ATTEMPTED))
-                admitted = None
-            if admitted is None:
+            denials.append(Denial(denied, AUTHORIZATION_ERRORS[need.told_as or need.kind], need))
+            if authorized is not None and need.together:
+                denials.append(Denial(authorized, ErrorCode.OPERATION_NOT_ATTEMPTED))
+                authorized = None
+            if authorized is None:
                 break
-        if admitted is None and self._bound.api.key == METADATA:
-            # The answer tells of the brokers, whatever is refused.
-            admitted = changed(request, "topics", NO_TOPICS)
-        return admitted, refusals
+        if authorized is None and self._bound.api.key == METADATA:
+            # The response must list the brokers even if every topic is denied.
+            authorized = changed(request, "topics", NO_TOPICS)
+        return authorized, denials
 
-    def _tell(self, ctx: Context, refusals: Refusals) -> None:
+    def _log_denials(self, ctx: Context, denials: Denials) -> None:
         names = ctx.broker.metadata.image.topic_names
-        for request, _, need in refusals:
+        for request, _, need in denials:
             if need is not None:
                 first = first_of(request, need.kind, names)
-                self._rights.report_refusal(
+                self._authorizer.report_refusal(
                     ctx.connection, self._bound.api.name, need.operation, need.kind, first
                 )
 
-    def _test(self, ctx: Context, request: Any, need: Need) -> Callable[[str], bool]:
-        """May this be done to a resource of that name?"""
-        operation, kind, when, allows = need.operation, need.kind, need.when, self._rights.allows
+    def _permission_check(self, ctx: Context, request: Any, need: Need) -> Callable[[str], bool]:
+        """Return a predicate that checks the permission for a resource name."""
+        operation, kind, when, allows = need.operation, need.kind, need.when, self._authorizer.allows
         client = ctx.connection
         if need.or_cluster is not None and allows(client, need.or_cluster, Kind.CLUSTER, CLUSTER_NAME):
             return lambda name: True
-        if need.or_any is not None and self._rights.allows_on_any(client, *need.or_any):
+        if need.or_any is not None and self._authorizer.allows_on_any(client, *need.or_any):
             return lambda name: True
         if when is None:
             return lambda name: allows(client, operation, kind, name)
         return lambda name: not when(ctx, request, name) or allows(client, operation, kind, name)
 
-    def _complete(self, ctx: Context, response: Any, refusals: Refusals) -> Any:
-        """With the errors of what was refused, and without what the client may not see."""
+    def _complete(self, ctx: Context, response: Any, denials: Denials) -> Any:
+        """Add the errors of the denied parts to the response, and remove what the client may not see."""
         if response is not None:
             names = ctx.broker.metadata.image.topic_names
-            for need in self._needs:
+            for need in self._permissions:
                 if need.shown:
-                    sees = self._test(ctx, None, need)
-                    response = without(response, self._told, need.kind, names, sees)
-            response = self._with_rights(ctx, response)
-        for request, code, _ in refusals:
-            refusal = refused(self._bound, ctx, request, ApiError(code))
-            response = refusal if response is None else merge(response, refusal)
-        if self._hide is not None and response is not None:
+                    is_visible = self._permission_check(ctx, None, need)
+                    response = without(response, self._response_fields, need.kind, names, is_visible)
+            response = self._restrict_operations(ctx, response)
+        for request, code, _ in denials:
+            error_response = refused(self._bound, ctx, request, ApiError(code))
+            response = error_response if response is None else merge(response, error_response)
+        if self._redact is not None and response is not None:
             names = ctx.broker.metadata.image.topic_names
-            response = self._hide(
+            response = self._redact(
                 response,
                 names,
-                lambda operation, name: self._rights.allows(ctx.connection, operation, Kind.TOPIC, name),
+                lambda operation, name: self._authorizer.allows(ctx.connection, operation, Kind.TOPIC, name),
             )
         return response
 
-    def _with_rights(self, ctx: Context, response: Any) -> Any:
-        """An answer that tells what may be done to what it describes (KIP-430) tells what this client may do."""
-        if hasattr(response, RIGHTS[Kind.CLUSTER]):
-            response = self._row_with_rights(ctx, response, Kind.CLUSTER, CLUSTER_NAME)
+    def _restrict_operations(self, ctx: Context, response: Any) -> Any:
+        """Restrict the response's authorized operations (KIP-430) to those of this client."""
+        if hasattr(response, OPERATIONS_FIELDS[Kind.CLUSTER]):
+            response = self._restrict_row_operations(ctx, response, Kind.CLUSTER, CLUSTER_NAME)
         for field, kind in (("topics", Kind.TOPIC), ("groups", Kind.GROUP)):
             rows = getattr(response, field, None)
-            if rows and hasattr(rows[0], RIGHTS[kind]):
+            if rows and hasattr(rows[0], OPERATIONS_FIELDS[kind]):
                 names = (row.name if kind is Kind.TOPIC else row.group_id for row in rows)
-                told = [
-                    self._row_with_rights(ctx, row, kind, name) for row, name in zip(rows, names, strict=True)
+                restricted = [
+                    self._restrict_row_operations(ctx, row, kind, name)
+                    for row, name in zip(rows, names, strict=True)
                 ]
-                response = changed(response, field, told)
+                response = changed(response, field, restricted)
         return response
 
-    def _row_with_rights(self, ctx: Context, row: Any, kind: Kind, name: str) -> Any:
-        told = getattr(row, RIGHTS[kind])
-        if told == NOT_ASKED:
+    def _restrict_row_operations(self, ctx: Context, row: Any, kind: Kind, name: str) -> Any:
+        supported = getattr(row, OPERATIONS_FIELDS[kind])
+        if supported == NOT_ASKED:
             return row
-        rights = self._rights.all_on(ctx.connection, kind, name)
-        if kind is Kind.CLUSTER and not rights >> AclOperation.DESCRIBE & 1:
-            rights = 0  # as Kafka has it of the cluster alone
-        return changed(row, RIGHTS[kind], told & rights)
+        allowed = self._authorizer.all_on(ctx.connection, kind, name)
+        if kind is Kind.CLUSTER and not allowed >> AclOperation.DESCRIBE & 1:
+            allowed = 0  # Kafka requires DESCRIBE here only for the cluster
+        return changed(row, OPERATIONS_FIELDS[kind], supported & allowed)

@@ -1,4 +1,4 @@
-"""What ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe have in common: a row for each group."""
+"""The shared implementation of ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from wire.errors import ErrorCode
 if TYPE_CHECKING:
     from pykbroker.core.coordinator_machine import AnsweredCommand
 
-FEW = 100  # members that are shown at once; more of them beside the loop
+FEW = 100  # a larger group is described in a worker thread
 
 Sees = Callable[[str], bool] | None
-"""Whether the client may know of a topic; None: of all."""
+"""Returns whether the client may describe a topic. None allows all topics."""
 
 
 class DescribeRequest(Protocol):
@@ -33,34 +33,39 @@ class Description(Protocol):
     def members(self) -> Sized: ...
 
 
-Found = TypeVar("Found", bound=Description)
+DescriptionT = TypeVar("DescriptionT", bound=Description)
 Row = TypeVar("Row")
-MadeRow = TypeVar("MadeRow", covariant=True)
+RowT_co = TypeVar("RowT_co", covariant=True)
 
 
-class RowType(Protocol[MadeRow]):
-    """The DescribedGroup of an API."""
+class RowType(Protocol[RowT_co]):
+    """The constructor of an API's DescribedGroup."""
 
     def __call__(
         self, *, error_code: int, error_message: str | None = None, group_id: str = ""
-    ) -> MadeRow: ...
+    ) -> RowT_co: ...
 
 
-def has_many_members(found: Description) -> bool:
-    return len(found.members) > FEW
+def has_many_members(description: Description) -> bool:
+    return len(description.members) > FEW
 
 
 async def describe_groups(
     ctx: Context,
     request: DescribeRequest,
-    kind: str,
-    question: Callable[[str], AnsweredCommand[Found | None]],
+    group_type: str,
+    make_command: Callable[[str], AnsweredCommand[DescriptionT | None]],
     row_type: RowType[Row],
-    row: Callable[[str, Found, int], Row],
-    takes_long: Callable[[Found], bool] = has_many_members,
+    row: Callable[[str, DescriptionT, int], Row],
+    is_large: Callable[[DescriptionT], bool] = has_many_members,
 ) -> list[Row]:
-    """kind: of the groups. question: for the coordinator of a group. row: what is told of a group, with the operations that
-    its client may do; it may raise ApiError. takes_long: to write that down.
+    """Return a DescribedGroup for each group of the request.
+
+    Args:
+        group_type: The type of group, for error messages.
+        make_command: Creates the coordinator command for a group ID.
+        row: Builds the entry from the group ID, its description and the authorized operations. It may raise ApiError.
+        is_large: Returns whether the entry should be built in a worker thread.
     """
     operations = group_operations(ctx) if request.include_authorized_operations else NOT_ASKED
     rows = []
@@ -68,37 +73,37 @@ async def describe_groups(
     for group_id in await ctx.compute(list, mentions(request.group_ids)):
         await turns.others()
         try:
-            found = await find(ctx, group_id, kind, question)
-            if takes_long(found):
-                rows.append(await ctx.run_in_thread(row, group_id, found, operations))
+            description = await fetch_description(ctx, group_id, group_type, make_command)
+            if is_large(description):
+                rows.append(await ctx.run_in_thread(row, group_id, description, operations))
             else:
-                rows.append(row(group_id, found, operations))
+                rows.append(row(group_id, description, operations))
         except ApiError as error:
             rows.append(refused(row_type, group_id, error))
     return rows
 
 
-async def find(
-    ctx: Context, group_id: str, kind: str, question: Callable[[str], AnsweredCommand[Found | None]]
-) -> Found:
-    """Raises: ApiError."""
+async def fetch_description(
+    ctx: Context,
+    group_id: str,
+    group_type: str,
+    make_command: Callable[[str], AnsweredCommand[DescriptionT | None]],
+) -> DescriptionT:
+    """Return the coordinator's description of the group, or raise ApiError."""
     if not group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    found = await ctx.broker.groups.submit(group_id, question(group_id))
-    if found is None:
+    description = await ctx.broker.groups.submit(group_id, make_command(group_id))
+    if description is None:
         raise ApiError(
             ErrorCode.GROUP_ID_NOT_FOUND,
-            f"Group {group_id} not found: there is no {kind} group of this name.",
+            f"Group {group_id} not found: no {group_type} group has this ID.",
         )
-    return found
+    return description
 
 
-def check_topics(sees: Sees, topics: Iterable[str]) -> None:
-    """Who may not know of a topic that a group has to do with is told nothing of the group.
-
-    Raises: ApiError TOPIC_AUTHORIZATION_FAILED.
-    """
-    if sees is not None and not all(map(sees, set(topics))):
+def check_topics(can_describe: Sees, topics: Iterable[str]) -> None:
+    """Raise TOPIC_AUTHORIZATION_FAILED, which hides the whole group, unless the client may describe all its topics."""
+    if can_describe is not None and not all(map(can_describe, set(topics))):
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 

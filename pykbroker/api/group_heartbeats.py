@@ -1,4 +1,4 @@
-"""What ConsumerGroupHeartbeat and ShareGroupHeartbeat answer: the same fields, which each of them declares."""
+"""The response of ConsumerGroupHeartbeat and ShareGroupHeartbeat, which declare the same fields in separate types."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pykbroker.core.groups.commands import PartitionsResult
 Response = TypeVar("Response")
 
 
-MANY = 1_000  # topics, of which a response takes a millisecond
+MANY = 1_000  # a response with this many topics takes about a millisecond
 
 
 def has_many_topics(result: PartitionsResult) -> bool:
@@ -23,7 +23,7 @@ def heartbeat_response(
     row: Callable[..., Any],
     result: PartitionsResult,
 ) -> Response:
-    """response, assignment, row: the declarations, from the whole to the partitions of a topic."""
+    """Build the response with the API's own response, Assignment and TopicPartitions types."""
     assigned = None
     if result.assignment is not None:
         rows = [

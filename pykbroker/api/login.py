@@ -1,17 +1,22 @@
-"""The login on a listener: what a connection may say before it is known who speaks, and when he has to say it again.
+"""SASL authentication and re-authentication of client connections.
 
-    ApiVersions                once, if at all
-    SaslHandshake              picks a mechanism; version 0: its messages follow bare, each behind its length alone
-    SaslAuthenticate ...       the mechanism's messages, until `server.security.mechanisms` says who it is, or refuses
-    anything else              ends the connection
+An unauthenticated connection may send only this sequence:
 
-`Door` is the service of such a connection at first. It has a dispatcher of its own, with handlers that know only this. Who
-is let in gets the broker's dispatcher instead, and pays nothing for having come this way; unless his login has an end
-(KIP-368: connections.max.reauth.ms, or that of a token): then a `LimitedLogin` looks at the time of each request. Who comes
-later is cut off; before and also then he can log in again on the same connection, as the same user by the same mechanism.
+    ApiVersions            optional, at most once
+    SaslHandshake          selects a mechanism; after version 0 the tokens follow raw, with only a length prefix
+    SaslAuthenticate ...   the mechanism's tokens, until it succeeds or fails (server/security/mechanisms.py)
 
-A login that fails is answered after connection.failed.authentication.delay.ms, so that nobody tries many passwords by one
-connection after the other; meanwhile nothing is read from him. Who takes too long is cut by the listener.
+Any other request closes the connection.
+
+A new connection's service is the listener's `SaslServerAuthenticator`, which has its own dispatcher. After
+authentication the broker's dispatcher takes over, so later requests have no overhead. If the session expires (KIP-368:
+connections.max.reauth.ms, or a token's lifetime), an `ExpiringSession` checks the time of each request instead, and
+closes the connection after the expiry. The client may re-authenticate before or after the expiry, with the same
+principal and mechanism.
+
+The response to a failed authentication is delayed by connection.failed.authentication.delay.ms to slow down password
+guessing, and nothing is read from the connection meanwhile. The listener closes connections that take too long to
+authenticate.
 
 Kafka counterpart: SaslServerAuthenticator.
 """
@@ -42,241 +47,253 @@ if TYPE_CHECKING:
     from pykbroker.api.services import Services
 
 SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 17, 18, 36
-HANDSHAKE = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its key
+HANDSHAKE_PREFIX = struct.pack(">h", SASL_HANDSHAKE)  # a request begins with its API key
 LENGTH = struct.Struct(">i")
-LONGEST_NAME = 100  # characters of a user's name in the log
-LEAST_BETWEEN_LOGINS_MS = 1000  # of one connection
+MAX_LOGGED_USER_LENGTH = 100  # for user names in log lines
+MIN_REAUTH_INTERVAL_MS = 1000  # on one connection
 
 
-class Login:
-    """How far one connection has come.
+class AuthenticationState:
+    """The progress of one connection's authentication.
 
-    exchange: of the mechanism that it has picked. is_bare: its messages come without Kafka's header. failure: why the
-    connection ends, once its answer is sent. former: the login that this one repeats.
+    Attributes:
+        exchange: The server side of the selected mechanism.
+        is_raw: The tokens arrive without a request header (SaslHandshake v0).
+        failure: The reason for closing the connection once the response is sent.
+        previous_session: The session that is being re-authenticated.
     """
 
-    __slots__ = ("exchange", "failure", "former", "has_asked_versions", "is_bare", "mechanism")
+    __slots__ = ("exchange", "failure", "has_sent_api_versions", "is_raw", "mechanism", "previous_session")
 
-    def __init__(self, former: LimitedLogin | None = None) -> None:
+    def __init__(self, previous_session: ExpiringSession | None = None) -> None:
         self.exchange: LoginExchange | None = None
         self.mechanism = ""
-        self.is_bare = False
-        self.has_asked_versions = False
+        self.is_raw = False
+        self.has_sent_api_versions = False
         self.failure: str | None = None
-        self.former = former
+        self.previous_session = previous_session
 
 
 class Door:
-    """The service of all connections of one listener that nobody has logged in on."""
+    """The service of a SASL listener's connections while they authenticate."""
 
-    def __init__(self, broker: Services, dispatcher: Dispatcher, offered: OfferedMechanisms) -> None:
-        """dispatcher: who is let in is served by it."""
+    def __init__(self, broker: Services, dispatcher: Dispatcher, mechanisms: OfferedMechanisms) -> None:
+        """`dispatcher` takes over each connection once it has authenticated."""
         self._broker = broker
         self._inner = dispatcher
-        self._offered = offered
-        self._dispatcher = new_dispatcher(broker, self._handler)
-        self._logins: dict[Connection, Login] = {}
+        self._mechanisms = mechanisms
+        self._dispatcher = new_dispatcher(broker, self._wrap_handler)
+        self._states: dict[Connection, AuthenticationState] = {}
 
-    # --- requests --------------------------------------------------------------------------------------------------
+    # Requests.
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
-        """See `server.net.connection.Service`. Also for a `LimitedLogin`, when somebody logs in again."""
-        login = self._logins.get(connection)
-        if login is None:
-            login = self._logins[connection] = Login()
-        if login.is_bare:
-            answer: Any = self._answer_bare(connection, login, bytes(buffer[start:end]))
+        """Process a request (see `server.net.connection.Service`). `ExpiringSession` calls this to re-authenticate."""
+        state = self._states.get(connection)
+        if state is None:
+            state = self._states[connection] = AuthenticationState()
+        if state.is_raw:
+            response: Any = self._handle_raw_token(connection, state, bytes(buffer[start:end]))
         else:
-            answer = self._dispatcher.serve(connection, buffer, start, end)
+            response = self._dispatcher.serve(connection, buffer, start, end)
         return (
-            answer
-            if type(answer) is list and login.failure is None
-            else self._finish(connection, login, answer)
+            response
+            if type(response) is list and state.failure is None
+            else self._finish(connection, state, response)
         )
 
-    async def _answer_bare(self, connection: Connection, login: Login, data: bytes) -> Answer | None:
+    async def _handle_raw_token(
+        self, connection: Connection, state: AuthenticationState, data: bytes
+    ) -> Answer | None:
         try:
-            message, _ = await self._step(connection, login, data)
+            message, _ = await self._evaluate(connection, state, data)
         except LoginRefused:
-            return None  # such a client knows no other sign than the end
+            return None  # this protocol reports a failure only by closing the connection
         return [LENGTH.pack(len(message)), message]
 
-    async def _finish(self, connection: Connection, login: Login, answer: Any) -> Answer | None:
-        """The answer; after a failure it comes late, and is the last one. Raises: ProtocolError."""
-        whole: Answer | None = answer if answer is None or type(answer) is list else await answer
-        if login.failure is None:
-            return whole
-        delay_ms = self._offered.settings().integer("connection.failed.authentication.delay.ms")
+    async def _finish(
+        self, connection: Connection, state: AuthenticationState, response: Any
+    ) -> Answer | None:
+        """Return the response. After a failure, send it with a delay and raise ProtocolError to close the connection."""
+        frame: Answer | None = response if response is None or type(response) is list else await response
+        if state.failure is None:
+            return frame
+        delay_ms = self._mechanisms.settings().integer("connection.failed.authentication.delay.ms")
         await trio.sleep(delay_ms / 1000)
-        connection.reply(whole)
-        raise ProtocolError(login.failure)
+        connection.reply(frame)
+        raise ProtocolError(state.failure)
 
-    def begin_again(self, connection: Connection, session: LimitedLogin) -> None:
-        self._logins[connection] = Login(session)
+    def start_reauthentication(self, connection: Connection, session: ExpiringSession) -> None:
+        self._states[connection] = AuthenticationState(session)
 
-    def is_busy_with(self, connection: Connection) -> bool:
-        return connection in self._logins
+    def is_authenticating(self, connection: Connection) -> bool:
+        return connection in self._states
 
     def closed(self, connection: Connection, reason: str | None) -> None:
-        self._logins.pop(connection, None)
+        self._states.pop(connection, None)
         self._inner.closed(connection, reason)
 
-    # --- handlers --------------------------------------------------------------------------------------------------
+    # Handlers.
 
-    def _handler(self, bound: Bound) -> Callable[..., Any]:
-        """Stands in for the API's own (`dispatch.Around`)."""
+    def _wrap_handler(self, bound: Bound) -> Callable[..., Any]:
+        """Return the handler that replaces the API's own during authentication (a `HandlerWrapper`)."""
         if bound.api.key == SASL_HANDSHAKE:
             return self._handshake
         if bound.api.key == SASL_AUTHENTICATE:
             return self._authenticate
         if bound.api.key == API_VERSIONS:
             handle = bound.handle
-            return lambda ctx, request: self._versions(ctx, request, handle)
+            return lambda ctx, request: self._api_versions(ctx, request, handle)
         name = bound.api.name
-        return lambda ctx, request: self._refuse(ctx, name)
+        return lambda ctx, request: self._reject(ctx, name)
 
-    def _login_of(self, ctx: Context) -> Login:
-        """Raises: ProtocolError, which nobody is told of, if the connection has ended before its request's turn came."""
-        login = self._logins.get(ctx.connection)
-        if login is None:
-            raise ProtocolError("it left in the middle of its login")
-        return login
+    def _state_of(self, ctx: Context) -> AuthenticationState:
+        """Return the connection's state. Raise ProtocolError if the connection closed before its request was handled."""
+        state = self._states.get(ctx.connection)
+        if state is None:
+            raise ProtocolError("it disconnected during SASL authentication")
+        return state
 
-    def _refuse(self, ctx: Context, api: str) -> NoReturn:
-        """Raises: ApiError where an answer is expected, else ProtocolError."""
-        login = self._login_of(ctx)
-        login.failure = f"it sent {api} before it had logged in"
-        if login.exchange is None:
-            listener = self._offered.listener
+    def _reject(self, ctx: Context, api: str) -> NoReturn:
+        """Reject an unexpected request: with ILLEGAL_SASL_STATE after the handshake, by disconnecting before it."""
+        state = self._state_of(ctx)
+        state.failure = f"it sent {api} before SASL authentication"
+        if state.exchange is None:
+            listener = self._mechanisms.listener
             protocol = protocol_on(self._broker.config, listener)
             raise ProtocolError(
-                f"{login.failure}; a client of listener {listener} needs security.protocol={protocol}"
+                f"{state.failure}; a client of listener {listener} needs security.protocol={protocol}"
             )
         raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
 
-    def _versions(self, ctx: Context, request: Any, handle: Callable[..., Any]) -> Any:
-        """Once, before a mechanism is picked."""
-        login = self._login_of(ctx)
-        if login.exchange is not None:
-            self._refuse(ctx, "ApiVersions")
-        if login.has_asked_versions:
-            raise ProtocolError("it asked for ApiVersions twice before it logged in")
+    def _api_versions(self, ctx: Context, request: Any, handle: Callable[..., Any]) -> Any:
+        """Handle ApiVersions, which is allowed once before the handshake."""
+        state = self._state_of(ctx)
+        if state.exchange is not None:
+            self._reject(ctx, "ApiVersions")
+        if state.has_sent_api_versions:
+            raise ProtocolError("it sent ApiVersions twice before SASL authentication")
         response = handle(ctx, request)
-        login.has_asked_versions = response.error_code == ErrorCode.NONE
+        state.has_sent_api_versions = response.error_code == ErrorCode.NONE
         return response
 
     def _handshake(self, ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
-        login = self._login_of(ctx)
-        if login.exchange is not None:
-            login.failure = "it began its login twice"
+        state = self._state_of(ctx)
+        if state.exchange is not None:
+            state.failure = "it sent SaslHandshake twice"
             return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
-        offered = self._offered.names
+        enabled = self._mechanisms.names
         mechanism = request.mechanism
-        if mechanism not in offered:
-            login.failure = (
-                f"it wants to log in by {mechanism[:40]!r}, which listener {self._offered.listener} does not offer; a client"
-                f" needs sasl.mechanism={' or '.join(offered)} there"
+        if mechanism not in enabled:
+            state.failure = (
+                f"it requested the SASL mechanism {mechanism[:40]!r}, which is not enabled on listener"
+                f" {self._mechanisms.listener}; a client needs sasl.mechanism={' or '.join(enabled)} there"
             )
             code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
-            return SaslHandshakeResponse(error_code=code, mechanisms=offered)
-        login.mechanism = mechanism
-        login.is_bare = ctx.version == 0
-        login.exchange = self._offered.begin(mechanism)
+            return SaslHandshakeResponse(error_code=code, mechanisms=enabled)
+        state.mechanism = mechanism
+        state.is_raw = ctx.version == 0
+        state.exchange = self._mechanisms.begin(mechanism)
         ctx.connection.max_frame_bytes = self._broker.config.integer("sasl.server.max.receive.size")
-        return SaslHandshakeResponse(mechanisms=offered)
+        return SaslHandshakeResponse(mechanisms=enabled)
 
     async def _authenticate(self, ctx: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
-        login = self._login_of(ctx)
-        if login.exchange is None:
-            self._refuse(ctx, "SaslAuthenticate")
+        state = self._state_of(ctx)
+        if state.exchange is None:
+            self._reject(ctx, "SaslAuthenticate")
         try:
-            message, lifetime_ms = await self._step(ctx.connection, login, bytes(request.auth_bytes))
+            message, lifetime_ms = await self._evaluate(ctx.connection, state, bytes(request.auth_bytes))
         except LoginRefused as error:
-            # Only the reason: clients put before it that the login failed.
+            # Send only the reason, because clients prefix it with "Authentication failed".
             code = ErrorCode.SASL_AUTHENTICATION_FAILED
             return SaslAuthenticateResponse(error_code=code, error_message=str(error))
         return SaslAuthenticateResponse(auth_bytes=message, session_lifetime_ms=lifetime_ms)
 
-    # --- the login itself ------------------------------------------------------------------------------------------
+    # The SASL exchange.
 
-    async def _step(self, connection: Connection, login: Login, data: bytes) -> tuple[bytes, int]:
-        """The mechanism's next message; and after the last one, for how many milliseconds the login counts (0: for ever).
+    async def _evaluate(
+        self, connection: Connection, state: AuthenticationState, data: bytes
+    ) -> tuple[bytes, int]:
+        """Evaluate the client's token. Return the server's token and the session lifetime in milliseconds.
 
-        After a failure, also one by a bug, there is no further step. Raises: LoginRefused.
+        The lifetime is 0 until the last step, and also for a session that never expires. Any exception, even from a
+        bug, ends the exchange. Wrong credentials raise `SaslAuthenticationError`.
         """
-        assert login.exchange is not None
-        login.failure = f"its login by {login.mechanism} failed"
+        assert state.exchange is not None
+        state.failure = f"{state.mechanism} authentication failed"
         try:
-            outcome = await run_step(login.exchange, data, self._broker.world.threads)
-            lifetime_ms = self._let_in(connection, login, outcome) if isinstance(outcome, Success) else 0
+            outcome = await run_step(state.exchange, data, self._broker.world.threads)
+            lifetime_ms = (
+                self._start_session(connection, state, outcome) if isinstance(outcome, Success) else 0
+            )
         except LoginRefused as error:
-            named = f" as {shortened(error.user, LONGEST_NAME)!r}" if error.user else ""
-            login.failure = f"its login by {login.mechanism}{named} failed: {error}"
+            as_user = f" as {shortened(error.user, MAX_LOGGED_USER_LENGTH)!r}" if error.user else ""
+            state.failure = f"{state.mechanism} authentication{as_user} failed: {error}"
             raise
-        login.failure = None
+        state.failure = None
         return (outcome.answer if isinstance(outcome, Success) else outcome), lifetime_ms
 
-    def _let_in(self, connection: Connection, login: Login, success: Success) -> int:
-        """For how many milliseconds; 0: for ever. Raises: LoginRefused."""
-        session = login.former
-        now = login.mechanism, success.principal
-        if session is not None and now != (session.mechanism, connection.principal):
-            raise LoginRefused("a connection stays with its user and its mechanism")
-        most_ms = self._offered.settings(login.mechanism).integer("connections.max.reauth.ms")
-        lifetimes_ms = [most_ms] if most_ms > 0 else []
+    def _start_session(self, connection: Connection, state: AuthenticationState, success: Success) -> int:
+        """Hand the connection to the broker. Return the session lifetime in milliseconds, or 0 for no limit."""
+        session = state.previous_session
+        identity = state.mechanism, success.principal
+        if session is not None and identity != (session.mechanism, connection.principal):
+            raise LoginRefused("re-authentication cannot change the principal or the SASL mechanism")
+        max_reauth_ms = self._mechanisms.settings(state.mechanism).integer("connections.max.reauth.ms")
+        lifetimes_ms = [max_reauth_ms] if max_reauth_ms > 0 else []
         if success.expires_ms is not None:
             lifetimes_ms.append(success.expires_ms - self._broker.clock.now_ms())
             if lifetimes_ms[-1] <= 0:
-                raise LoginRefused("what it logs in by does not count any more")
-        self._logins.pop(connection, None)  # it may have gone meanwhile
+                raise LoginRefused("the credentials have expired")
+        self._states.pop(connection, None)  # the connection may have closed meanwhile
         connection.principal = success.principal
         connection.max_frame_bytes = self._broker.config.integer("socket.request.max.bytes")
-        connection.context = None  # the dispatcher makes its own
+        connection.context = None  # the next dispatcher creates its own
         if not lifetimes_ms:
             connection.service = self._inner
             return 0
         lifetime_ms = min(lifetimes_ms)
-        connection.service = LimitedLogin(
-            self, self._inner, login.mechanism, self._broker.clock.monotonic_ms, lifetime_ms
+        connection.service = ExpiringSession(
+            self, self._inner, state.mechanism, self._broker.clock.monotonic_ms, lifetime_ms
         )
         return lifetime_ms
 
 
-class LimitedLogin:
-    """The service of a connection whose login has an end."""
+class ExpiringSession:
+    """The service of an authenticated connection whose SASL session expires (KIP-368)."""
 
     def __init__(
         self,
-        door: Door,
+        authenticator: Door,
         dispatcher: Dispatcher,
         mechanism: str,
         monotonic_ms: Callable[[], int],
         lifetime_ms: int,
     ) -> None:
         self.mechanism = mechanism
-        self._door = door
+        self._authenticator = authenticator
         self._inner = dispatcher
         self._now_ms = monotonic_ms
-        self._began_ms = monotonic_ms()
-        self._ends_ms = self._began_ms + lifetime_ms
+        self._started_ms = monotonic_ms()
+        self._expires_ms = self._started_ms + lifetime_ms
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Any:
-        """See `server.net.connection.Service`."""
-        if self._door.is_busy_with(connection):
-            return self._door.serve(connection, buffer, start, end)
+        """Process a request, as `server.net.connection.Service` specifies."""
+        if self._authenticator.is_authenticating(connection):
+            return self._authenticator.serve(connection, buffer, start, end)
         now_ms = self._now_ms()
-        is_handshake = buffer[start : min(start + 2, end)] == HANDSHAKE
-        if is_handshake and now_ms - self._began_ms >= LEAST_BETWEEN_LOGINS_MS:
-            self._door.begin_again(connection, self)
-            return self._door.serve(connection, buffer, start, end)
-        if now_ms > self._ends_ms:
-            raise ProtocolError("its login had ended, and it did not log in again")
+        is_handshake = buffer[start : min(start + 2, end)] == HANDSHAKE_PREFIX
+        if is_handshake and now_ms - self._started_ms >= MIN_REAUTH_INTERVAL_MS:
+            self._authenticator.start_reauthentication(connection, self)
+            return self._authenticator.serve(connection, buffer, start, end)
+        if now_ms > self._expires_ms:
+            raise ProtocolError("its SASL session expired, and it did not re-authenticate")
         return self._inner.serve(connection, buffer, start, end)
 
     def postpone(self, milliseconds: int) -> None:
-        """Its end comes so much later: a test moves the clock."""
-        self._began_ms += milliseconds
-        self._ends_ms += milliseconds
+        """Delay the expiry. Tests call this when they advance the clock."""
+        self._started_ms += milliseconds
+        self._expires_ms += milliseconds
 
     def closed(self, connection: Connection, reason: str | None) -> None:
-        self._door.closed(connection, reason)
+        self._authenticator.closed(connection, reason)

@@ -1,9 +1,12 @@
-"""What takes long for one request, done so that nobody else waits for it.
+"""Tools that keep an expensive request from blocking the event loop.
 
-A request of a few kilobytes may name thousands of things, and a small one may ask for all that there is. What only reads
-values that do not change (the request, an image, settings) is done in a worker thread: reading a large request, making many
-rows, writing a long answer. What has to stay on the loop goes there in turns of a millisecond: a loop over many things is
-written as `Steps`, a generator that yields wherever others may come in between.
+A request of a few kilobytes can name thousands of resources, and a small one can ask for all of them. There are two
+remedies:
+
+- Work that reads only immutable data (the request, a metadata image, settings) runs in a worker thread. Examples are
+  parsing a large request, and building or encoding a large response.
+- Work that must stay on the event loop is written as `Steps`, a generator that yields wherever other tasks may run. It
+  then runs in slices of a millisecond.
 """
 
 from __future__ import annotations
@@ -24,49 +27,51 @@ Arguments = TypeVarTuple("Arguments")
 
 Steps = Generator[None, None, T]
 
-AT_ONCE = 8
-"""Threads. Each may hold up the loop for as long as Python lets one of them run (process.SWITCH_INTERVAL_S)."""
+MAX_THREADS = 8
+"""Each thread can block the event loop for one GIL switch interval (process.SWITCH_INTERVAL_S)."""
 
 WORKED: ContextVar[Callable[[int], None] | None] = ContextVar("worked", default=None)
-"""Who wants to know for how many nanoseconds threads have worked for the request of this task."""
+"""A callback that receives the nanoseconds of CPU time that worker threads spend on the current task's request."""
 
-FREED_AT_ONCE = 100  # elements of a list
+FREED_AT_ONCE = 100  # list elements
 
 
 class RequestThreads:
-    """The worker threads of the requests of one broker."""
+    """The worker threads for one broker's requests."""
 
     def __init__(self, threads: Threads | None = None) -> None:
         self._threads = threads or WorkerThreads()
-        self._limiter = trio.CapacityLimiter(AT_ONCE)
+        self._limiter = trio.CapacityLimiter(MAX_THREADS)
 
     async def run(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-        """Returns or raises what `work` does, which only reads what nobody changes."""
-        worked = WORKED.get()
-        if worked is not None:
-            return await self._threads.run(timed, worked, work, *arguments, limiter=self._limiter)
+        """Run `work` in a worker thread and return its result. `work` may read only data that does not change."""
+        on_cpu_time = WORKED.get()
+        if on_cpu_time is not None:
+            return await self._threads.run(run_timed, on_cpu_time, work, *arguments, limiter=self._limiter)
         return await self._threads.run(work, *arguments, limiter=self._limiter)
 
     async def free(self, message: list[Any]) -> None:
-        """See `free`. It comes to its end also when the connection does."""
+        """Run `free` in a worker thread. It finishes even if the connection's task is cancelled."""
         with trio.CancelScope(shield=True):
             await self.run(free, message)
 
 
-def timed(worked: Callable[[int], None], work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-    if trio.lowlevel.in_trio_run():  # there was no thread to be had, and the loop does it
+def run_timed(
+    on_cpu_time: Callable[[int], None], work: Callable[[*Arguments], T], *arguments: *Arguments
+) -> T:
+    if trio.lowlevel.in_trio_run():  # no thread was available, so this runs on the event loop
         return work(*arguments)
     begin = thread_time_ns()
     try:
         return work(*arguments)
     finally:
-        worked(thread_time_ns() - begin)
+        on_cpu_time(thread_time_ns() - begin)
 
 
 def free(message: list[Any]) -> None:
-    """Frees a long request or response part by part. message: the only reference to it, in a list.
+    """Free a large request or response piece by piece. The list `message` holds the only reference to it.
 
-    Freed at once, 200,000 rows would hold up all threads for 30 ms.
+    Freeing 200,000 entries at once would hold the GIL for 30 ms.
     """
     parts: list[list[Any]] = []
     keep(message[0], parts)
@@ -76,7 +81,7 @@ def free(message: list[Any]) -> None:
 
 
 def keep(message: Any, parts: list[list[Any]]) -> None:
-    """Adds references to what is in the message's long lists."""
+    """Append slices of the message's long lists to `parts`, which keeps their elements alive."""
     for name in message.__slots__:
         value = getattr(message, name)
         if value.__class__ is not list:
@@ -89,13 +94,13 @@ def keep(message: Any, parts: list[list[Any]]) -> None:
                     keep(each, parts)
 
 
-async def settled(answer: Union[T, Coroutine[Any, Any, T]]) -> T:  # noqa: UP007 - as `context.AtOnceOrLater`
-    """What a handler returns, whether that is there at once or not."""
-    return await answer if isinstance(answer, Coroutine) else answer
+async def settled(response: Union[T, Coroutine[Any, Any, T]]) -> T:  # noqa: UP007 - see context.py
+    """Return a handler's response, awaiting it if it is a coroutine."""
+    return await response if isinstance(response, Coroutine) else response
 
 
 async def take_in_turns(clock: Clock, steps: Steps[T]) -> T:
-    """What the steps return, while others have their turn after each millisecond."""
+    """Run the steps and return their result, letting other tasks run after each millisecond."""
     turns = Turns(clock)
     while True:
         try:
@@ -107,7 +112,7 @@ async def take_in_turns(clock: Clock, steps: Steps[T]) -> T:
 
 
 def take_at_once(steps: Steps[T]) -> T:
-    """What the steps return."""
+    """Run the steps without yielding to the event loop, and return their result."""
     while True:
         try:
             next(steps)

@@ -1,14 +1,15 @@
-"""Fetch v0 to v3: what stands in a log as record batches, for consumers that know message sets only.
+"""Down-conversion of record batches to message sets for Fetch v0 to v3.
 
-v0-1 get format v0, v2-3 format v1. v3 has KIP-74 already: a first batch comes whole, however large. Before, max_bytes of a
-partition was a hard limit, and a set simply broke off there, in the middle of a message: a consumer that got not one whole
-message knows by that how to tell its user that the limit is too low. A batch that fits as it stands in the log comes
-whole all the same, also where it grows by the conversion, or such a consumer could not come past it.
+Versions 0 and 1 get message format v0, and versions 2 and 3 get format v1. Version 3 returns the first batch in full,
+however large (KIP-74). In earlier versions partition_max_bytes is a hard limit that truncates the last message, and a
+consumer that receives no complete message reports that its limit is too low. But a batch whose stored size fits is
+returned in full even if conversion enlarges it, or the consumer could never get past it. For the same reason, batches
+without messages (control batches) are skipped.
 
-Batches that have nothing to show (control batches) are read over for the same reason.
+Conversion takes a few microseconds per record, and a batch can have a million. So it runs in a worker thread, one
+partition at a time.
 
-Converting takes some microseconds a record, and one batch may have a million. So it is done in a worker thread, for one
-partition after the other.
+Kafka counterpart: LazyDownConversionRecords.
 """
 
 from __future__ import annotations
@@ -29,64 +30,73 @@ from wire.messages.fetch import FetchRequest
 from wire.records.compression import DEFAULT_LIMIT
 
 FIRST_WITH_FORMAT_V1 = 2
-FIRST_WITH_WHOLE_BATCH = 3
-MOST = 1 << 20  # bytes that one answer converts for a partition: they stay in memory until they are sent
+FIRST_WITH_SOFT_LIMIT = 3
+MAX_CONVERTED_BYTES = 1 << 20  # per partition; converted records stay in memory until they are sent
 
 
 async def read_message_sets(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition]
 ) -> Reading:
-    """As `read`, which gives these versions their rows without the records."""
-    reading, turns = Reading(), Turns(ctx.broker.clock)
-    most = min(request.max_bytes, ctx.broker.fetches.max_bytes)
-    for wanted in partitions:
+    """Read the partitions with `read_partitions`, which returns no records for these versions, and add the message sets."""
+    fetch_pass, turns = Reading(), Turns(ctx.broker.clock)
+    max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
+    for requested in partitions:
         await turns.others()
-        read(ctx, request, [wanted], READ_UNCOMMITTED, reading)
-        _, row = reading.answers[-1]
+        read(ctx, request, [requested], READ_UNCOMMITTED, fetch_pass)
+        _, row = fetch_pass.answers[-1]
         if row.error_code:
             continue
-        partition, _ = reading.watched[-1]
-        limit = min(wanted.max_bytes, max(0, most - reading.byte_count))
+        partition, _ = fetch_pass.watched[-1]
+        limit = min(requested.max_bytes, max(0, max_bytes - fetch_pass.byte_count))
         try:
-            got = await message_set(ctx, partition, wanted.fetch_offset, limit, not reading.byte_count)
+            result = await read_message_set(
+                ctx, partition, requested.fetch_offset, limit, not fetch_pass.byte_count
+            )
         except FAILURES as error:
-            reading.answers[-1], reading.at_once = (wanted, refused(ctx, wanted, error)), True
+            fetch_pass.answers[-1], fetch_pass.at_once = (requested, refused(ctx, requested, error)), True
             continue
-        row.records, row.high_watermark = got.records, got.high_watermark
-        reading.byte_count += len(got.records)
-        if got.records and wanted.fetch_offset < partition.log.segments[-1].base_offset:
-            reading.at_once = True  # a read ends with its segment
-    return reading
+        row.records, row.high_watermark = result.records, result.high_watermark
+        fetch_pass.byte_count += len(result.records)
+        if result.records and requested.fetch_offset < partition.log.segments[-1].base_offset:
+            fetch_pass.at_once = True  # a read stops at the end of a segment
+    return fetch_pass
 
 
-async def message_set(
+async def read_message_set(
     ctx: Context, partition: Partition, from_offset: int, limit: int, min_one: bool
 ) -> PartitionRead:
-    """As `Partition.read`. Raises: ApiError, OSError."""
-    hard = ctx.version < FIRST_WITH_WHOLE_BATCH
+    """Read from the partition like `Partition.read`, and convert the records to a message set."""
+    is_hard_limit = ctx.version < FIRST_WITH_SOFT_LIMIT
     magic = 0 if ctx.version < FIRST_WITH_FORMAT_V1 else 1
-    budget, offset = min(limit, MOST), from_offset
+    budget, offset = min(limit, MAX_CONVERTED_BYTES), from_offset
 
-    def converted(got: PartitionRead) -> tuple[bytes, int]:
-        pieces, next_offset = convert_down(bytes(got.records), magic, from_offset, budget)
+    def convert(result: PartitionRead) -> tuple[bytes, int]:
+        pieces, next_offset = convert_down(bytes(result.records), magic, from_offset, budget)
         records = b"".join(pieces)
-        if hard and pieces:
-            records = records[: limit if len(got.records) > limit else max(limit, len(pieces[0]))]
+        if is_hard_limit and pieces:
+            records = records[: limit if len(result.records) > limit else max(limit, len(pieces[0]))]
         return records, next_offset
 
     while True:
-        got = partition.read(offset, budget, READ_UNCOMMITTED, limit > 0 if hard else min_one, at_once=MOST)
-        if not got.records:
-            return got
-        if len(got.records) > DEFAULT_LIMIT:  # it is one batch, which need not be read for that
+        result = partition.read(
+            offset,
+            budget,
+            READ_UNCOMMITTED,
+            limit > 0 if is_hard_limit else min_one,
+            at_once=MAX_CONVERTED_BYTES,
+        )
+        if not result.records:
+            return result
+        if len(result.records) > DEFAULT_LIMIT:  # a single batch, rejected without reading it
             raise ApiError(
-                ErrorCode.MESSAGE_TOO_LARGE, f"a batch of {len(got.records)} bytes is not converted"
+                ErrorCode.MESSAGE_TOO_LARGE,
+                f"A batch of {len(result.records)} bytes exceeds the down-conversion limit of {DEFAULT_LIMIT} bytes.",
             )
         try:
-            records, offset = await ctx.run_in_thread(converted, got)
-        except OSError as error:  # of a large batch, which is read there
+            records, offset = await ctx.run_in_thread(convert, result)
+        except OSError as error:  # a large batch is read from disk in the thread
             partition.faults.record_read_failure(error, offset)
             raise
         if records:
-            return got._replace(records=records)
-        partition.check_leader()  # others have had their turn
+            return result._replace(records=records)
+        partition.check_leader()  # the leader may have changed during the conversion

@@ -1,8 +1,8 @@
-"""What a request is about: topics, partitions, groups, transactional ids; and a request or an answer in two parts.
+"""Generic access to the topics, partitions, groups and transactional IDs in requests and responses.
 
-All of it follows from the declarations in wire/messages, so that no API needs code of its own: a list of topics is a field
-of one of the names below, whose rows have a name or an id, and a list of partitions or none. Gates (gate.py) and faults
-(pykbroker.testing) let a part of a request through by it.
+Everything here relies on the field names in wire/messages, so no API needs code of its own. For example, a topic list
+is a field named in `TOPIC_LISTS`, and its entries have a topic name or ID and possibly a partition list. Authorization
+(gate.py) and fault injection (pykbroker.testing) use this to split a request, handle one part, and merge the responses.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from typing import Any, NamedTuple
 from pykbroker.api.operations import Kind
 
 TOPIC_LISTS = frozenset({"topics", "topic_data", "topic_partitions", "v3_and_below_topics"})
-TOPIC_NAMES = ("topic", "name", "topic_name")
+TOPIC_NAME_FIELDS = ("topic", "name", "topic_name")
 PARTITION_LISTS = ("partitions", "partition_data", "partition_indexes")
-INDEXES = ("partition_index", "partition", "index")
-HOLDERS = ("groups", "transactions", "markers", "dirs")  # lists of what has topics in turn
-GROUPS = ("groups", "groups_names", "group_ids")  # of group ids, or of structs that have one
-IDENTITIES = ("topic", "name", "topic_name", "topic_id", "group_id", "transactional_id")
+INDEX_FIELDS = ("partition_index", "partition", "index")
+NESTED_TOPIC_LISTS = ("groups", "transactions", "markers", "dirs")  # lists whose entries have topic lists
+GROUP_LISTS = ("groups", "groups_names", "group_ids")  # lists of group IDs, or of structs with one
+IDENTITY_FIELDS = ("topic", "name", "topic_name", "topic_id", "group_id", "transactional_id")
 NO_ID = bytes(16)
 TOPIC_RESOURCE = 2
-COORDINATES_GROUP, COORDINATES_TRANSACTION = 0, 1  # key types of FindCoordinator
-CLUSTER_NAME = "kafka-cluster"  # under which Kafka's authorizers know the one resource of that kind
+GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE = 0, 1  # FindCoordinator key types
+CLUSTER_NAME = "kafka-cluster"  # the name of the cluster resource in ACLs
 
 NAMED = {
     "topics": Kind.TOPIC,
@@ -43,75 +43,76 @@ NAMED = {
     "coordinator_keys": None,
     "resources": None,
 }
-"""Fields that hold resources, one or a list of them, in requests and in answers; None: the request says of which kind."""
-CONFIGURED = {2: Kind.TOPIC, 32: Kind.GROUP}  # kinds of ConfigResource.Type; all others belong to the cluster
+"""The resource type of each field that holds one or more resources. None means that another field gives the type."""
+# By ConfigResource.Type. All other config resources are authorized as the cluster.
+CONFIG_RESOURCE_TYPES = {2: Kind.TOPIC, 32: Kind.GROUP}
 
 
 class NamedPartition(NamedTuple):
-    """partition: None where a request speaks of the whole topic."""
+    """A topic and a partition. `partition` is None if the request refers to the whole topic."""
 
     topic: str
     partition: int | None
 
 
 Names = Mapping[bytes, str]
-"""Of topics by their ids: newer requests have no names."""
+"""Topic names by topic ID, for the newer requests that have only IDs."""
 
 
 def places(request: Any, names: Names) -> Iterator[NamedPartition]:
-    """Topics and partitions of a request, in its order."""
+    """Yield the topics and partitions that a request names, in request order."""
     for row in topics_of(request):
         topic = topic_of(row, names)
-        listed = partitions_of(row)
-        if listed is None:
+        list_field = partition_list_field(row)
+        if list_field is None:
             yield NamedPartition(topic, None)
         else:
-            yield from (NamedPartition(topic, index_of(each)) for each in getattr(row, listed) or ())
+            yield from (NamedPartition(topic, index_of(each)) for each in getattr(row, list_field) or ())
     for name in getattr(request, "topic_names", ()):
         yield NamedPartition(name, None)
     for resource in getattr(request, "resources", ()):
         if resource.resource_type == TOPIC_RESOURCE:
             yield NamedPartition(resource.resource_name, None)
-    for field in HOLDERS:
+    for field in NESTED_TOPIC_LISTS:
         for row in getattr(request, field, None) or ():
             if hasattr(row, "topics"):
                 yield from places(row, names)
 
 
 def topics_of(request: Any) -> Iterator[Any]:
-    """Its rows for topics."""
+    """Yield the entries of the request's topic lists."""
     for field in TOPIC_LISTS.intersection(request.__slots__):
         yield from getattr(request, field) or ()
 
 
 def groups(request: Any) -> Iterator[str]:
-    """Ids of the groups that a request names."""
+    """Yield the group IDs that a request names."""
     if getattr(request, "group_id", ""):
         yield request.group_id
-    for field in GROUPS:
+    for field in GROUP_LISTS:
         for row in getattr(request, field, None) or ():
             yield row if isinstance(row, str) else row.group_id
-    yield from coordinated(request, COORDINATES_GROUP)
+    yield from coordinator_keys(request, GROUP_KEY_TYPE)
 
 
 def transactional_ids(request: Any) -> Iterator[str]:
-    """Transactional ids that a request names."""
+    """Yield the transactional IDs that a request names."""
     for field in ("transactional_id", "v3_and_below_transactional_id"):
         if getattr(request, field, None):
             yield getattr(request, field)
     for row in getattr(request, "transactions", None) or ():
         yield row.transactional_id
     yield from getattr(request, "transactional_ids", ())
-    yield from coordinated(request, COORDINATES_TRANSACTION)
+    yield from coordinator_keys(request, TRANSACTION_KEY_TYPE)
 
 
-def coordinated(request: Any, key_type: int) -> Iterator[str]:
+def coordinator_keys(request: Any, key_type: int) -> Iterator[str]:
     if getattr(request, "key_type", None) == key_type:
         yield from filter(None, (request.key, *request.coordinator_keys))
 
 
 def first_of(request: Any, kind: Kind, names: Names) -> str:
-    """The first resource of that kind that a request names, for people."""
+    """Return the name of the request's first resource of this type, for a log line."""
     if kind is Kind.TOPIC:
         return next((each.topic for each in places(request, names)), "")
     if kind is Kind.GROUP:
@@ -120,166 +121,174 @@ def first_of(request: Any, kind: Kind, names: Names) -> str:
 
 
 def topic_of(row: Any, names: Names) -> str:
-    """Its name; of an unknown id its hex digits."""
+    """Return the name of a topic entry, or its topic ID in hex if the ID is unknown."""
     return known_name(row, names) or bytes(getattr(row, "topic_id", NO_ID)).hex()
 
 
 def known_name(row: Any, names: Names) -> str | None:
-    """Of a topic; None if the row has an id that is unknown."""
-    for field in TOPIC_NAMES:
+    """Return the name of a topic entry, or None if its topic ID is unknown."""
+    for field in TOPIC_NAME_FIELDS:
         if getattr(row, field, None):
             return str(getattr(row, field))
     return names.get(bytes(getattr(row, "topic_id", NO_ID)))
 
 
-def partitions_of(row: Any) -> str | None:
-    """The field with the partitions of a topic."""
+def partition_list_field(row: Any) -> str | None:
+    """Return the name of a topic entry's partition list field, if it has one."""
     return next((field for field in PARTITION_LISTS if field in row.__slots__), None)
 
 
 def index_of(row: Any) -> int:
-    """Of a partition, which some requests name by its number alone."""
+    """Return the index of a partition entry, which is a struct or a plain number."""
     if isinstance(row, int):
         return row
-    return int(next(getattr(row, field) for field in INDEXES if field in row.__slots__))
+    return int(next(getattr(row, field) for field in INDEX_FIELDS if field in row.__slots__))
 
 
-def split(request: Any, names: Names, chosen: Callable[[NamedPartition], bool]) -> tuple[Any, Any | None]:
-    """The request for what is chosen, and for the rest; None if that is nothing. What is in no list of topics of its own
-    cannot be parted, and is chosen as a whole."""
+def split(request: Any, names: Names, selects: Callable[[NamedPartition], bool]) -> tuple[Any, Any | None]:
+    """Split a request into the selected partitions and the rest (None if nothing remains).
+
+    A request without a top-level topic list cannot be split, and is selected as a whole.
+    """
     fields = [field for field in ("topics", "topic_data") if getattr(request, field, None)]
     if len(fields) != 1:
         return request, None
     (field,) = fields
-    taken: list[Any] = []
-    left: list[Any] = []
+    selected: list[Any] = []
+    rest: list[Any] = []
     for row in getattr(request, field):
-        topic, listed = topic_of(row, names), partitions_of(row)
-        if listed is None:
-            (taken if chosen(NamedPartition(topic, None)) else left).append(row)
+        topic, list_field = topic_of(row, names), partition_list_field(row)
+        if list_field is None:
+            (selected if selects(NamedPartition(topic, None)) else rest).append(row)
             continue
-        for rows, wanted in ((taken, True), (left, False)):
-            some = [
+        for rows, is_selected in ((selected, True), (rest, False)):
+            partitions = [
                 each
-                for each in getattr(row, listed)
-                if chosen(NamedPartition(topic, index_of(each))) is wanted
+                for each in getattr(row, list_field)
+                if selects(NamedPartition(topic, index_of(each))) is is_selected
             ]
-            if some:
-                rows.append(changed(row, listed, some))
-    return changed(request, field, taken), changed(request, field, left) if left else None
+            if partitions:
+                rows.append(changed(row, list_field, partitions))
+    return changed(request, field, selected), changed(request, field, rest) if rest else None
 
 
-Test = Callable[[str], bool]
-"""Of the name of a resource."""
+NamePredicate = Callable[[str], bool]
+"""A predicate on resource names."""
 
 
 def part(
-    request: Any, fields: Iterable[str], kind: Kind, names: Names, takes: Test
+    request: Any, fields: Iterable[str], kind: Kind, names: Names, accepts: NamePredicate
 ) -> tuple[Any | None, Any | None]:
-    """What is taken of a request and what is left, by its resources of one kind; None: nothing.
+    """Split a request by its resources of one type into the accepted and the rejected part. An empty part is None.
 
-    fields: those of NAMED that it has in its version. What names a single resource is taken or left as a whole.
+    `fields` are the `RESOURCE_FIELDS` of the request's version. A request that names a single resource is accepted or
+    rejected as a whole.
     """
     if kind is Kind.CLUSTER and "resources" not in fields:
-        return (request, None) if takes(CLUSTER_NAME) else (None, request)
+        return (request, None) if accepts(CLUSTER_NAME) else (None, request)
     for field in fields:
         value = getattr(request, field)
         if isinstance(value, str):
-            if kind_of(request, field, value) is kind and not takes(value):
+            if resource_type_of(request, field, value) is kind and not accepts(value):
                 return None, request
             continue
-        taken: list[Any] = []
-        left: list[Any] = []
+        accepted: list[Any] = []
+        rejected: list[Any] = []
         for row in value or ():
-            mine, other = part_row(request, field, row, kind, names, takes)
-            if mine is not None:
-                taken.append(mine)
-            if other is not None:
-                left.append(other)
-        if left:
-            return changed(request, field, taken) if taken else None, changed(request, field, left)
+            accepted_row, rejected_row = split_row(request, field, row, kind, names, accepts)
+            if accepted_row is not None:
+                accepted.append(accepted_row)
+            if rejected_row is not None:
+                rejected.append(rejected_row)
+        if rejected:
+            return changed(request, field, accepted) if accepted else None, changed(request, field, rejected)
     return request, None
 
 
-def part_row(
-    request: Any, field: str, row: Any, kind: Kind, names: Names, takes: Test
+def split_row(
+    request: Any, field: str, row: Any, kind: Kind, names: Names, accepts: NamePredicate
 ) -> tuple[Any | None, Any | None]:
-    """The same for a row of a list. Groups have topics in turn."""
-    own = kind_of(request, field, row)
-    if own is not kind:
-        return part(row, ("topics",), kind, names, takes) if has_topics(kind, row) else (row, None)
-    return (row, None) if fits(own, row, names, takes) else (None, row)
+    """Split one list entry like `split_by_resource`. A group entry may contain topics."""
+    row_kind = resource_type_of(request, field, row)
+    if row_kind is not kind:
+        return part(row, ("topics",), kind, names, accepts) if has_topics(kind, row) else (row, None)
+    return (row, None) if is_accepted(row_kind, row, names, accepts) else (None, row)
 
 
-def without(answer: Any, fields: Iterable[str], kind: Kind, names: Names, sees: Test) -> Any:
-    """An answer with those of its resources of one kind that may be seen. fields: as for `part`."""
+def without(response: Any, fields: Iterable[str], kind: Kind, names: Names, is_visible: NamePredicate) -> Any:
+    """Return a copy of the response with only the visible resources of one type. `fields` are as for `split_by_resource`."""
     for field in fields:
         rows = []
-        for row in getattr(answer, field) or ():
-            own = kind_of(answer, field, row)
-            if own is not kind:
-                rows.append(without(row, ("topics",), kind, names, sees) if has_topics(kind, row) else row)
-            elif fits(own, row, names, sees):
+        for row in getattr(response, field) or ():
+            row_kind = resource_type_of(response, field, row)
+            if row_kind is not kind:
+                rows.append(
+                    without(row, ("topics",), kind, names, is_visible) if has_topics(kind, row) else row
+                )
+            elif is_accepted(row_kind, row, names, is_visible):
                 rows.append(row)
-        answer = changed(answer, field, rows)
-    return answer
+        response = changed(response, field, rows)
+    return response
 
 
 def has_topics(kind: Kind, row: Any) -> bool:
     return kind is Kind.TOPIC and hasattr(row, "topics")
 
 
-def kind_of(struct: Any, field: str, row: Any) -> Kind:
+def resource_type_of(struct: Any, field: str, row: Any) -> Kind:
     kind = NAMED[field]
     if kind is not None:
         return kind
     if field == "resources":
-        return CONFIGURED.get(row.resource_type, Kind.CLUSTER)
-    return Kind.TRANSACTIONAL_ID if struct.key_type == COORDINATES_TRANSACTION else Kind.GROUP
+        return CONFIG_RESOURCE_TYPES.get(row.resource_type, Kind.CLUSTER)
+    return Kind.TRANSACTIONAL_ID if struct.key_type == TRANSACTION_KEY_TYPE else Kind.GROUP
 
 
-def fits(kind: Kind, row: Any, names: Names, test: Test) -> bool:
-    """A topic whose id is unknown always does: there is nothing to protect, and whoever is asked for it says so."""
+def is_accepted(kind: Kind, row: Any, names: Names, accepts: NamePredicate) -> bool:
+    """Apply the predicate to an entry's resource name.
+
+    An unknown topic ID always passes: there is nothing to protect, and the handler reports it.
+    """
     if isinstance(row, str):
-        return test(row)
+        return accepts(row)
     if kind is Kind.CLUSTER:
-        return test(CLUSTER_NAME)
+        return accepts(CLUSTER_NAME)
     if hasattr(row, "resource_name"):
-        return test(row.resource_name)
+        return accepts(row.resource_name)
     if kind is Kind.TOPIC:
         name = known_name(row, names)
-        return name is None or test(name)
-    return test(row.group_id if kind is Kind.GROUP else row.transactional_id)
+        return name is None or accepts(name)
+    return accepts(row.group_id if kind is Kind.GROUP else row.transactional_id)
 
 
 def changed(struct: Any, field: str, value: Any) -> Any:
-    """A copy with another value in one field."""
-    made = copy(struct)
-    setattr(made, field, value)
-    return made
+    """Return a copy of the struct with one field replaced."""
+    result = copy(struct)
+    setattr(result, field, value)
+    return result
 
 
-def merge(answer: Any, other: Any) -> Any:
-    """The answer with the rows of the other's lists; rows for the same topic become one."""
-    made = copy(answer)
-    for field in answer._group.fields:
-        mine, theirs = getattr(answer, field.name), getattr(other, field.name)
-        if isinstance(theirs, list | tuple) and theirs:
-            rows = list(mine or ())
-            places: dict[tuple[Any, ...], int] = {}
+def merge(response: Any, other: Any) -> Any:
+    """Return a copy of the response with the list entries of `other` added. Entries for the same resource are merged."""
+    merged = copy(response)
+    for field in response._group.fields:
+        own_rows, other_rows = getattr(response, field.name), getattr(other, field.name)
+        if isinstance(other_rows, list | tuple) and other_rows:
+            rows = list(own_rows or ())
+            positions: dict[tuple[Any, ...], int] = {}
             for at, row in enumerate(rows):
-                places.setdefault(identity(row), at)
-            for row in theirs:
-                who = identity(row)
-                at = places.setdefault(who, len(rows)) if who else len(rows)
+                positions.setdefault(identity(row), at)
+            for row in other_rows:
+                key = identity(row)
+                at = positions.setdefault(key, len(rows)) if key else len(rows)
                 if at == len(rows):
                     rows.append(row)
                 else:
                     rows[at] = merge(rows[at], row)
-            setattr(made, field.name, rows)
-    return made
+            setattr(merged, field.name, rows)
+    return merged
 
 
 def identity(row: Any) -> tuple[Any, ...]:
-    """By which two rows are for the same topic; empty for others."""
-    return tuple(getattr(row, field) for field in IDENTITIES if hasattr(row, field))
+    """Return the fields that identify an entry's topic, group or transactional ID. Other entries have none."""
+    return tuple(getattr(row, field) for field in IDENTITY_FIELDS if hasattr(row, field))

@@ -1,5 +1,8 @@
-"""What OffsetCommit and TxnOffsetCommit have in common: a topic or partition that does not exist is refused here, and all
-others go to the group's coordinator, which decides for all or for each."""
+"""Helpers for OffsetCommit and TxnOffsetCommit.
+
+Unknown topics and partitions are rejected here. The rest go to the group coordinator, which returns one error code for
+all of them or one for each.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
         offset_commit.OffsetCommitRequestPartition | txn_offset_commit.TxnOffsetCommitRequestPartition
     ]
 
-LACKS_A_RIGHT = {
+AUTHORIZATION_ERRORS = {
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ErrorCode.GROUP_AUTHORIZATION_FAILED,
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -28,18 +31,24 @@ LACKS_A_RIGHT = {
 Row = TypeVar("Row")
 
 Codes = list[list[int]]
-"""By topic and partition, as they stand in the request."""
+"""Error codes by topic and partition, in request order."""
 
 
 class OffsetCommitQuestion(NamedTuple):
-    """codes: of what does not exist. offsets: of what does, with their places in the request (topic, partition)."""
+    """A commit request, checked against the cluster metadata.
+
+    Attributes:
+        codes: The error code of every partition, so far set only for unknown ones.
+        offsets: The offsets of the partitions that exist.
+        positions: The position of each of these offsets in `codes`.
+    """
 
     codes: Codes
     offsets: list[OffsetToCommit]
     places: list[tuple[int, int]]
 
     def answered(self, result: CommitResult) -> Codes:
-        """The codes with the coordinator's word on what it was asked for: one for all, or one for each."""
+        """Fill in the coordinator's result and return `codes`."""
         results = [result] * len(self.places) if isinstance(result, ErrorCode) else result
         for (i, j), code in zip(self.places, results, strict=True):
             self.codes[i][j] = code
@@ -47,27 +56,27 @@ class OffsetCommitQuestion(NamedTuple):
 
 
 def resolve(ctx: Context, request: Request, by_id: bool) -> OffsetCommitQuestion:
-    """by_id: the request has ids of topics instead of names."""
+    """Look up the request's partitions, by topic ID if `by_id` and by name otherwise."""
     image = ctx.broker.metadata.image
     unknown = ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    asked = OffsetCommitQuestion([], [], [])
+    commit = OffsetCommitQuestion([], [], [])
     topics: Topics = request.topics
     for i, topic in enumerate(topics):
         known = image.topic_by_id(topic.topic_id) if by_id else image.topics.get(topic.name)
         if known is None:
-            asked.codes.append([unknown] * len(topic.partitions))
+            commit.codes.append([unknown] * len(topic.partitions))
             continue
         count = len(known.partitions)
         row: list[int] = []
-        asked.codes.append(row)
+        commit.codes.append(row)
         partitions: Partitions = topic.partitions
         for j, each in enumerate(partitions):
             if not 0 <= each.partition_index < count:
                 row.append(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                 continue
             row.append(ErrorCode.NONE)
-            asked.places.append((i, j))
-            asked.offsets.append(
+            commit.places.append((i, j))
+            commit.offsets.append(
                 OffsetToCommit(
                     known.name,
                     each.partition_index,
@@ -77,13 +86,15 @@ def resolve(ctx: Context, request: Request, by_id: bool) -> OffsetCommitQuestion
                     getattr(each, "commit_timestamp", NO_TIMESTAMP),
                 )
             )
-    return asked
+    return commit
 
 
 def refused(ctx: Context, request: Request, by_id: bool, code: ErrorCode) -> Codes:
-    """Nothing is committed for one reason, which is told of all partitions that exist; of the others too, if the client
-    lacks a right: he does not learn what exists."""
-    if code in LACKS_A_RIGHT:
+    """Return the codes for a request that failed as a whole.
+
+    Unknown partitions keep their own error, except after an authorization failure, which must not reveal what exists.
+    """
+    if code in AUTHORIZATION_ERRORS:
         return [[code] * len(topic.partitions) for topic in request.topics]
     return resolve(ctx, request, by_id).answered(code)
 
@@ -91,14 +102,14 @@ def refused(ctx: Context, request: Request, by_id: bool, code: ErrorCode) -> Cod
 def rows(
     request: Request, codes: Codes, topic_row: Callable[..., Row], partition_row: Callable[..., object]
 ) -> list[Row]:
-    """Of the answer. topic_row, partition_row: the message's structs for them."""
+    """Build the response's topic list with the API's own topic and partition types."""
     topics: Topics = request.topics
-    found = []
+    topic_rows = []
     for topic, row in zip(topics, codes, strict=True):
-        asked: Partitions = topic.partitions
+        requested: Partitions = topic.partitions
         partitions = [
             partition_row(partition_index=each.partition_index, error_code=code)
-            for each, code in zip(asked, row, strict=True)
+            for each, code in zip(requested, row, strict=True)
         ]
-        found.append(topic_row(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-    return found
+        topic_rows.append(topic_row(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+    return topic_rows

@@ -1,12 +1,13 @@
-"""What a group has committed, told by whichever broker is asked.
+"""Fetch a group's committed offsets on any broker, forwarding the request to the coordinator if necessary.
 
-A librdkafka consumer that is answered NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE when it asks where to begin stands still
-for good, and heartbeats on: it neither asks again nor leaves its partitions to others. (Seen with 2.16. Apache Kafka answers
-so whenever a coordinator moves while a group rebalances, which is when brokers come and go.) The one code at which it asks
-again is COORDINATOR_LOAD_IN_PROGRESS, and then it asks the same broker, as do Java consumers that heartbeat to nobody.
+When OffsetFetch returns NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE, a librdkafka consumer (seen with 2.16) stalls
+permanently. It keeps sending heartbeats, so it keeps its partitions, but it never retries. Apache Kafka returns these
+errors whenever a coordinator moves during a rebalance, which happens when brokers start and stop. The only code that
+librdkafka retries is COORDINATOR_LOAD_IN_PROGRESS, and it retries on the same broker, as do Java consumers that send no
+heartbeats.
 
-So that is the only one that OffsetFetch answers, and it has to come true at this broker: one that does not coordinate the
-group, or does so no longer, asks the one that does.
+So OffsetFetch reports every coordinator problem with that code, and the retry must be able to succeed on this broker. A
+broker that is not the group's coordinator therefore forwards the request.
 """
 
 from __future__ import annotations
@@ -26,64 +27,66 @@ from wire.messages.offset_fetch import (
     OffsetFetchResponsePartitions,
 )
 
-VERSION = 8  # the first for groups with topic names; Kafka 3.0 and later
+VERSION = 8  # the first version with a list of groups; Kafka 3.0 and later
 PURPOSE = "offsets"
 LONGEST_S = 5.0
 
 
 async def fetch(ctx: Context, command: FetchOffsets) -> list[FetchedOffset]:
-    """In the order asked for. Raises: ApiError as Coordinator.submit."""
+    """Return the committed offsets in request order. Raises ApiError like `Coordinator.submit`."""
     groups = ctx.broker.groups
     if groups.partition_for(command.group_id) < 0:
         await ctx.broker.controller.topic_auto_creation.ensure_coordinators(OFFSETS_TOPIC)
-    found: list[FetchedOffset]
+    offsets: list[FetchedOffset]
     try:
-        found = await groups.submit(command.group_id, command)
+        offsets = await groups.submit(command.group_id, command)
     except ApiError as error:
-        if error.code is not ErrorCode.NOT_COORDINATOR or is_from_broker(ctx):
+        if error.code is not ErrorCode.NOT_COORDINATOR or is_forwarded(ctx):
             raise
-        found = await ask_coordinator(ctx, command)
-    return found
+        offsets = await forward_to_coordinator(ctx, command)
+    return offsets
 
 
-def is_from_broker(ctx: Context) -> bool:
-    """Another broker took this one for the coordinator: two that are wrong must not ask each other for ever."""
+def is_forwarded(ctx: Context) -> bool:
+    """Return whether another broker forwarded the request. Forwarding it again could create a loop."""
     client_id = ctx.client_id or ""
     return client_id.startswith("broker-") and client_id.endswith(f"-{PURPOSE}")
 
 
-async def ask_coordinator(ctx: Context, command: FetchOffsets) -> list[FetchedOffset]:
-    """Raises: ApiError NOT_COORDINATOR if it cannot be asked now."""
-    from pykbroker.server.peers.peer import PeerRequest  # a broker that is alone asks nobody
+async def forward_to_coordinator(ctx: Context, command: FetchOffsets) -> list[FetchedOffset]:
+    """Fetch the offsets from the group's coordinator. Raise NOT_COORDINATOR if it is unreachable."""
+    from pykbroker.server.peers.peer import PeerRequest  # a standalone broker need not import it
 
     broker = ctx.broker
     state = broker.metadata.image.partition(OFFSETS_TOPIC, broker.groups.partition_for(command.group_id))
     if state is None or state.leader in (-1, broker.id):
-        raise ApiError(ErrorCode.NOT_COORDINATOR, "the group's coordinator is being replaced")
-    topics = None if command.topics is None else [named(*each) for each in command.topics]
+        raise ApiError(ErrorCode.NOT_COORDINATOR, "The group's coordinator is being replaced.")
+    topics = None if command.topics is None else [request_topic(*each) for each in command.topics]
     request = OffsetFetchRequest(
         groups=[OffsetFetchRequestGroup(group_id=command.group_id, topics=topics)],
         require_stable=command.requires_stable,
     )
     try:
-        with trio.fail_after(LONGEST_S):  # also while others ask the same broker
+        with trio.fail_after(LONGEST_S):  # includes the wait for the shared connection
             peer = broker.peers.shared(state.leader, PURPOSE)
-            answer = await peer.ask(PeerRequest(OffsetFetchRequest, OffsetFetchResponse, VERSION), request)
+            response = await peer.ask(PeerRequest(OffsetFetchRequest, OffsetFetchResponse, VERSION), request)
     except (OSError, trio.TooSlowError) as error:
-        reason = f"broker {state.leader} cannot be asked: {error or 'no answer in time'}"
+        reason = f"The coordinator, broker {state.leader}, is unreachable: {error!r}"
         raise ApiError(ErrorCode.NOT_COORDINATOR, reason) from error
-    (group,) = answer.groups
+    (group,) = response.groups
     if group.error_code:
         raise ApiError(ErrorCode(group.error_code))
-    return in_order(command, [read(topic.name, row) for topic in group.topics for row in topic.partitions])
+    return in_request_order(
+        command, [to_fetched_offset(topic.name, row) for topic in group.topics for row in topic.partitions]
+    )
 
 
-def named(topic: str, partitions: tuple[int, ...]) -> OffsetFetchRequestTopics:
+def request_topic(topic: str, partitions: tuple[int, ...]) -> OffsetFetchRequestTopics:
     return OffsetFetchRequestTopics(name=topic, partition_indexes=list(partitions))
 
 
-def read(topic: str, row: OffsetFetchResponsePartitions) -> FetchedOffset:
-    """Raises: ApiError for a partition that is refused."""
+def to_fetched_offset(topic: str, row: OffsetFetchResponsePartitions) -> FetchedOffset:
+    """Convert a partition of the coordinator's response. Raise ApiError for any error but UNSTABLE_OFFSET_COMMIT."""
     is_unstable = row.error_code == ErrorCode.UNSTABLE_OFFSET_COMMIT
     if row.error_code and not is_unstable:
         raise ApiError(ErrorCode(row.error_code))
@@ -97,13 +100,13 @@ def read(topic: str, row: OffsetFetchResponsePartitions) -> FetchedOffset:
     )
 
 
-def in_order(command: FetchOffsets, found: list[FetchedOffset]) -> list[FetchedOffset]:
-    """As this broker's own coordinator would have answered; who asked for all takes any order."""
+def in_request_order(command: FetchOffsets, offsets: list[FetchedOffset]) -> list[FetchedOffset]:
+    """Order the offsets as the local coordinator would. A request for all offsets has no order."""
     if command.topics is None:
-        return found
-    by_place = {(each.topic, each.partition): each for each in found}
+        return offsets
+    by_partition = {(each.topic, each.partition): each for each in offsets}
     return [
-        by_place.get((topic, index)) or FetchedOffset(topic, index)
+        by_partition.get((topic, index)) or FetchedOffset(topic, index)
         for topic, indexes in command.topics
         for index in indexes
     ]

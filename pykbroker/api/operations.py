@@ -1,9 +1,10 @@
-"""What an API does, and to what: the words of the rules in served_versions.py, which a gate decides on (gate.py).
+"""The building blocks of the permissions in the API table (served_versions.py), which gate.py enforces.
 
-    READ.on(GROUP), READ.on(TOPIC)        OffsetCommit reads the group and each topic that it names
+    READ.on(GROUP), READ.on(TOPIC)        OffsetCommit needs READ on the group and on each topic that it names
 
-Operations and kinds of resources are Kafka's, with its codes; the rules follow what its handlers ask of an authorizer
-(KafkaApis, ControllerApis). Which resources a request names follows from its fields: see named_resources.py.
+The operations, the resource types and their codes are Kafka's, and the permissions are those that KafkaApis and
+ControllerApis check. named_resources.py finds the resources in a request. The predicates below make a permission
+conditional.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 
 def by_follower(_ctx: Context, request: FetchRequest, _name: str) -> bool:
-    """Of Fetch: a broker replicates."""
+    """Return whether a Fetch request claims to come from a follower."""
     return bool(request.replica_id >= 0 or request.replica_state.replica_id >= 0)
 
 
@@ -36,33 +37,33 @@ def by_consumer(ctx: Context, request: FetchRequest, name: str) -> bool:
 
 
 def in_a_transaction(_ctx: Context, request: ProduceRequest, _name: str) -> bool:
-    """Of Produce: plain records are nobody's transaction, whatever id stands beside them."""
+    """Return whether a Produce request has a transactional batch. Otherwise its transactional ID is irrelevant."""
     headers = (header_of(data.records) for topic in request.topic_data for data in topic.partition_data)
     return any(header is not None and header.is_transactional for header in headers)
 
 
 def makes_it(ctx: Context, request: MetadataRequest, name: str) -> bool:
-    """Of Metadata: the topic is missing, and is to be created."""
+    """Return whether a Metadata request would auto-create the topic."""
     creates = request.allow_auto_topic_creation and ctx.broker.config.boolean("auto.create.topics.enable")
     return creates and name not in ctx.broker.metadata.image.topics
 
 
 def without_transactions(_ctx: Context, request: InitProducerIdRequest, _name: str) -> bool:
-    """Of InitProducerId: an idempotent producer, who needs no more than leave to write to any topic (KIP-679)."""
+    """Return whether InitProducerId is for an idempotent producer, for which WRITE on any topic is enough (KIP-679)."""
     return request.transactional_id is None
 
 
 def by_broker(ctx: Context, _request: AddPartitionsToTxnRequest, _name: str) -> bool:
-    """Of AddPartitionsToTxn: from version 4 on brokers ask (KIP-890)."""
+    """Return whether AddPartitionsToTxn has a version that only brokers send (KIP-890)."""
     return ctx.version >= 4
 
 
-# What everyone may do while there is no authorizer: all that the kind of resource supports, as in Kafka.
+# Without an authorizer, every operation that the resource type supports is authorized, as in Kafka.
 TOPIC_OPERATIONS = bits(*MEANT[Kind.TOPIC])
 GROUP_OPERATIONS = bits(*MEANT[Kind.GROUP])
 CLUSTER_OPERATIONS = bits(*MEANT[Kind.CLUSTER])
 NOT_ASKED = -(2**31)
-"""Stands for operations that the client did not ask for."""
+"""The value of an authorized operations field that the client did not request."""
 
 
 def group_operations(ctx: Context) -> int:

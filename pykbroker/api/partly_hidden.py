@@ -1,4 +1,4 @@
-"""What an answer tells of a topic that its client may use, but not see whole, or the other way round."""
+"""Topic details in responses that need a different permission than the request itself."""
 
 from __future__ import annotations
 
@@ -16,31 +16,35 @@ if TYPE_CHECKING:
 CREATE_TOPICS, DELETE_TOPICS = 19, 20
 UNKNOWN = -1
 
-MayOnTopic = Callable[[AclOperation, str], bool]
-"""May the client do that to the topic of this name?"""
+TopicPermissionCheck = Callable[[AclOperation, str], bool]
+"""Returns whether the client may perform the operation on the named topic."""
 
 
-def created(answer: CreateTopicsResponse, _names: Names, may: MayOnTopic) -> CreateTopicsResponse:
-    """Who has made a topic is told how it turned out only if he may read its settings (KIP-525)."""
-    for row in answer.topics:
-        if row.error_code == ErrorCode.NONE and not may(AclOperation.DESCRIBE_CONFIGS, row.name):
+def redact_create_topics(
+    response: CreateTopicsResponse, _names: Names, allows: TopicPermissionCheck
+) -> CreateTopicsResponse:
+    """Hide a new topic's partition count, replication factor and configs unless DESCRIBE_CONFIGS is allowed (KIP-525)."""
+    for row in response.topics:
+        if row.error_code == ErrorCode.NONE and not allows(AclOperation.DESCRIBE_CONFIGS, row.name):
             row.topic_config_error_code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             row.num_partitions, row.replication_factor, row.configs = UNKNOWN, UNKNOWN, []
-    return answer
+    return response
 
 
-def deleted(answer: DeleteTopicsResponse, names: Names, may: MayOnTopic) -> DeleteTopicsResponse:
-    """Who may not delete a topic that he names by its id learns its name if he may see it (KIP-516)."""
-    for row in answer.responses:
+def redact_delete_topics(
+    response: DeleteTopicsResponse, names: Names, allows: TopicPermissionCheck
+) -> DeleteTopicsResponse:
+    """Add the name of a topic whose deletion by ID was denied, if the client may describe it (KIP-516)."""
+    for row in response.responses:
         if row.name is None and row.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             name = names.get(row.topic_id)
-            if name is not None and may(AclOperation.DESCRIBE, name):
+            if name is not None and allows(AclOperation.DESCRIBE, name):
                 row.name = name
-    return answer
+    return response
 
 
-PARTLY_HIDDEN: Mapping[int, Callable[[Any, Names, MayOnTopic], Any]] = {
-    CREATE_TOPICS: created,
-    DELETE_TOPICS: deleted,
+PARTLY_HIDDEN: Mapping[int, Callable[[Any, Names, TopicPermissionCheck], Any]] = {
+    CREATE_TOPICS: redact_create_topics,
+    DELETE_TOPICS: redact_delete_topics,
 }
 """By API key."""

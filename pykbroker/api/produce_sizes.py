@@ -1,7 +1,7 @@
-"""How much of a Produce request is not records.
+"""Measure a Produce request without its records, and without parsing it.
 
-Records are never touched when a request is read, but each partition that it names becomes an object: 100 MB may name 12
-million. So before a large request is read, somebody hops over it from one batch to the next.
+The parser does not touch records, but it creates an object for each partition, and 100 MB can name 12 million
+partitions. So a large request is first scanned by skipping from one batch to the next.
 """
 
 from __future__ import annotations
@@ -14,31 +14,32 @@ from wire.runtime import varint
 
 FIRST_FLEXIBLE, FIRST_WITH_TRANSACTIONS, FIRST_WITH_IDS = 9, 3, 13
 INT16, INT32 = struct.Struct(">h"), struct.Struct(">i")
-ACKS_AND_TIMEOUT, TOPIC_ID, INDEX = 6, 16, 4  # bytes
+ACKS_AND_TIMEOUT_BYTES, TOPIC_ID_BYTES, INDEX_BYTES = 6, 16, 4
 
 
-class Enough(Exception):
-    """There are more than the limit."""
+class LimitExceeded(Exception):
+    """The bytes counted so far exceed the limit."""
 
 
 def bytes_beside_records(buffer: Buffer, at: int, end: int, version: int, limit: int) -> int:
-    """Bytes of the request's body in buffer[at:end] that are no records; any number above `limit` if there are more.
+    """Return the size of the request body in `buffer[at:end]` without its records.
 
-    What is malformed is left to the parser, which says so: there the count ends.
+    Once the size exceeds `limit`, any larger number may be returned. The scan stops at malformed data, which the parser
+    reports later.
     """
     flexible = version >= FIRST_FLEXIBLE
     records = 0
 
-    def length(pos: int, classic: struct.Struct) -> tuple[int, int]:
-        """Of what stands behind it, 0 for null; and where that begins."""
+    def read_length(pos: int, classic: struct.Struct) -> tuple[int, int]:
+        """Read a length prefix. Return the length (0 for null) and the position after the prefix."""
         if pos - at - records > limit:
-            raise Enough
+            raise LimitExceeded
         if flexible:
             value, pos = varint(buffer, pos)
             return max(value - 1, 0), pos
         return max(int(classic.unpack_from(buffer, pos)[0]), 0), pos + classic.size
 
-    def behind_tags(pos: int) -> int:
+    def skip_tags(pos: int) -> int:
         if not flexible:
             return pos
         count, pos = varint(buffer, pos)
@@ -47,25 +48,25 @@ def bytes_beside_records(buffer: Buffer, at: int, end: int, version: int, limit:
             size, pos = varint(buffer, pos)
             pos += size
             if pos - at - records > limit:
-                raise Enough
+                raise LimitExceeded
         return pos
 
     try:
         pos = at
         if version >= FIRST_WITH_TRANSACTIONS:
-            size, pos = length(pos, INT16)
+            size, pos = read_length(pos, INT16)
             pos += size
-        topics, pos = length(pos + ACKS_AND_TIMEOUT, INT32)
+        topics, pos = read_length(pos + ACKS_AND_TIMEOUT_BYTES, INT32)
         for _ in range(topics):
-            size, pos = (TOPIC_ID, pos) if version >= FIRST_WITH_IDS else length(pos, INT16)
-            partitions, pos = length(pos + size, INT32)
+            size, pos = (TOPIC_ID_BYTES, pos) if version >= FIRST_WITH_IDS else read_length(pos, INT16)
+            partitions, pos = read_length(pos + size, INT32)
             for _ in range(partitions):
-                size, pos = length(pos + INDEX, INT32)
+                size, pos = read_length(pos + INDEX_BYTES, INT32)
                 records += size
-                pos = behind_tags(pos + size)
-            pos = behind_tags(pos)
-        behind_tags(pos)
-    except Enough:
+                pos = skip_tags(pos + size)
+            pos = skip_tags(pos)
+        skip_tags(pos)
+    except LimitExceeded:
         return limit + 1
     except (WireError, struct.error, IndexError):
         return min(end - at - records, limit)

@@ -1,4 +1,4 @@
-"""Which of the newer group protocols are served now: all brokers have to know one, and the settings to name it."""
+"""Checks that the consumer or streams group protocol is enabled, both by its feature level and by the broker's settings."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from wire.errors import ErrorCode
 
 
 def check_consumer_protocol(ctx: Context) -> None:
-    """Raises: ApiError UNSUPPORTED_VERSION."""
-    if not is_served(ctx, "group.version", "consumer"):
-        text = "the consumer protocol is not served by all of this cluster"
-        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, text)
+    """Raise UNSUPPORTED_VERSION unless the consumer group protocol (KIP-848) is enabled."""
+    check_enabled(ctx, "group.version", "consumer")
 
 
 def check_streams_protocol(ctx: Context) -> None:
-    """Raises: ApiError UNSUPPORTED_VERSION."""
-    if not is_served(ctx, "streams.version", "streams"):
-        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "streams groups are not served by all of this cluster")
+    """Raise UNSUPPORTED_VERSION unless the streams group protocol (KIP-1071) is enabled."""
+    check_enabled(ctx, "streams.version", "streams")
 
 
-def is_served(ctx: Context, feature: str, protocol: str) -> bool:
-    broker = ctx.broker
-    return bool(broker.feature_level(feature)) and protocol in broker.config.listing(
-        "group.coordinator.rebalance.protocols"
-    )
+def check_enabled(ctx: Context, feature: str, protocol: str) -> None:
+    if not ctx.broker.feature_level(feature):
+        reason = f"it needs the feature {feature}=1 on all brokers"
+    elif protocol not in ctx.broker.config.listing("group.coordinator.rebalance.protocols"):
+        reason = "it is not listed in group.coordinator.rebalance.protocols"
+    else:
+        return
+    raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"The {protocol} group protocol is disabled: {reason}.")

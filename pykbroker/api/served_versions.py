@@ -1,10 +1,13 @@
-"""What is served: one row per API. ApiVersions, the page protocol.md and the house tests read this table and nothing else.
+"""The API table: the supported versions and the required permissions of each API.
 
-A version stands here only with its whole meaning. Message and handler modules have the row's name and are imported at the
-first request for it, so that a start costs nothing for what nobody asks.
+ApiVersions and docs/generated/protocol.md are derived from this table. A version is listed only if it is fully
+implemented. An API's message module and handler module are named after it, and are imported at its first request to
+keep startup fast.
 
-Behind the versions stands what an API does to which resources (operations.py): a gate, if there is one, is asked about it
-before the handler is called (gate.py).
+The permissions (operations.py) follow the versions in each row. If there is an authorizer, gate.py checks them before
+the handler is called.
+
+Kafka counterpart: ApiKeys.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, DELEGATION_TOKEN, USER = Kind
 
 
 class Api:
-    """One API key, served in the versions `lowest` to `highest`. needs: what its requests do."""
+    """An API that is supported from version `lowest` to `highest`, and the permissions that its requests require."""
 
     __slots__ = ("highest", "key", "lowest", "name", "needs")
 
@@ -57,22 +60,22 @@ class Api:
 
     @property
     def module(self) -> str:
-        """Name of the modules in wire.messages and pykbroker.api.handlers."""
+        """The name of the API's modules in wire.messages and pykbroker.api.handlers."""
         return "".join("_" + c.lower() if c.isupper() else c for c in self.name).lstrip("_")
 
     def messages(self) -> tuple[Any, Any]:
-        """The request's and the response's Message."""
+        """Import and return the request and response declarations."""
         module = import_module(f"wire.messages.{self.module}")
         return getattr(module, self.name + "Request"), getattr(module, self.name + "Response")
 
     def handler(self) -> tuple[Callable[..., Any], Callable[..., Any] | None]:
-        """`handle(ctx, request)` of the row's handler module, and its `refuse(ctx, request, error)` if it has one."""
+        """Import the handler module. Return its `handle(ctx, request)` and its optional `refuse(ctx, request, error)`."""
         module = import_module(f"pykbroker.api.handlers.{self.module}")
         return module.handle, getattr(module, "refuse", None)
 
 
-def configs(operation: AclOperation) -> tuple[Need, ...]:
-    """Each resource of such a request says whether it is a topic, a group, or a broker, which is the cluster's."""
+def config_permissions(operation: AclOperation) -> tuple[Need, ...]:
+    """Return the permissions of a config API. Each resource is authorized as a topic, a group or the cluster."""
     return operation.on(TOPIC), operation.on(GROUP), operation.on(CLUSTER)
 
 
@@ -138,20 +141,20 @@ APIS = (
     Api(29, "DescribeAcls", 0, 3, DESCRIBE.on(CLUSTER)),
     Api(30, "CreateAcls", 0, 3, ALTER.on(CLUSTER)),
     Api(31, "DeleteAcls", 0, 3, ALTER.on(CLUSTER)),
-    Api(32, "DescribeConfigs", 0, 4, *configs(DESCRIBE_CONFIGS)),
-    Api(33, "AlterConfigs", 0, 2, *configs(ALTER_CONFIGS)),
+    Api(32, "DescribeConfigs", 0, 4, *config_permissions(DESCRIBE_CONFIGS)),
+    Api(33, "AlterConfigs", 0, 2, *config_permissions(ALTER_CONFIGS)),
     Api(34, "AlterReplicaLogDirs", 0, 2, ALTER.on(CLUSTER)),
     Api(35, "DescribeLogDirs", 0, 5, DESCRIBE.on(CLUSTER)),
     Api(36, "SaslAuthenticate", 0, 2),
     Api(37, "CreatePartitions", 0, 3, ALTER.on(TOPIC)),
-    # Whose a token is stands in no request: their handlers ask for the rights (api/delegation_tokens.py).
+    # The token handlers authorize requests themselves (delegation_tokens.py).
     Api(38, "CreateDelegationToken", 0, 3),
     Api(39, "RenewDelegationToken", 0, 2),
     Api(40, "ExpireDelegationToken", 0, 2),
     Api(41, "DescribeDelegationToken", 0, 3),
     Api(42, "DeleteGroups", 0, 3, DELETE.on(GROUP)),
     Api(43, "ElectLeaders", 0, 2, ALTER.on(CLUSTER)),
-    Api(44, "IncrementalAlterConfigs", 0, 1, *configs(ALTER_CONFIGS)),
+    Api(44, "IncrementalAlterConfigs", 0, 1, *config_permissions(ALTER_CONFIGS)),
     Api(45, "AlterPartitionReassignments", 0, 1, ALTER.on(CLUSTER)),
     Api(46, "ListPartitionReassignments", 0, 0, DESCRIBE.on(CLUSTER)),
     Api(47, "OffsetDelete", 0, 0, DELETE.on(GROUP), READ.on(TOPIC)),
@@ -168,14 +171,14 @@ APIS = (
     Api(67, "AllocateProducerIds", 0, 0, CLUSTER_ACTION.on(CLUSTER)),
     Api(68, "ConsumerGroupHeartbeat", 0, 1, READ.on(GROUP), DESCRIBE.on(TOPIC, together=True)),
     Api(69, "ConsumerGroupDescribe", 0, 1, DESCRIBE.on(GROUP)),
-    # Announced where the port of metrics is open (api/handlers/api_versions.py).
+    # These two are advertised only if the metrics endpoint is enabled (handlers/api_versions.py).
     Api(71, "GetTelemetrySubscriptions", 0, 0),
     Api(72, "PushTelemetry", 0, 0),
     Api(74, "ListConfigResources", 0, 1, DESCRIBE_CONFIGS.on(CLUSTER)),
     Api(75, "DescribeTopicPartitions", 0, 0, DESCRIBE.on(TOPIC, shown=True)),
     Api(76, "ShareGroupHeartbeat", 1, 1, READ.on(GROUP), DESCRIBE.on(TOPIC, together=True)),
     Api(77, "ShareGroupDescribe", 1, 1, DESCRIBE.on(GROUP)),
-    # Sessions remember topics that a request does not name: the handlers ask for the right to read them.
+    # A share session has topics that the request omits, so these handlers authorize READ on topics themselves.
     Api(78, "ShareFetch", 1, 2, READ.on(GROUP)),
     Api(79, "ShareAcknowledge", 1, 2, READ.on(GROUP)),
     Api(83, "InitializeShareGroupState", 0, 0, CLUSTER_ACTION.on(CLUSTER)),
@@ -183,7 +186,7 @@ APIS = (
     Api(85, "WriteShareGroupState", 0, 1, CLUSTER_ACTION.on(CLUSTER)),
     Api(86, "DeleteShareGroupState", 0, 0, CLUSTER_ACTION.on(CLUSTER)),
     Api(87, "ReadShareGroupStateSummary", 0, 1, CLUSTER_ACTION.on(CLUSTER)),
-    # Topics stand inside the topology: its handlers ask for the rights.
+    # The topics are nested in the topology, so these handlers authorize them.
     Api(88, "StreamsGroupHeartbeat", 0, 1, READ.on(GROUP)),
     Api(89, "StreamsGroupDescribe", 0, 1, DESCRIBE.on(GROUP)),
     Api(90, "DescribeShareGroupOffsets", 0, 1, DESCRIBE.on(GROUP), DESCRIBE.on(TOPIC, shown=True)),

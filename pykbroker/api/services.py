@@ -1,4 +1,4 @@
-"""What handlers get of a broker, as `ctx.broker`: its services, and nothing of how it starts and stops."""
+"""The parts of a broker that handlers can use, as `ctx.broker`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,11 @@ if TYPE_CHECKING:
 
 
 class Services(Protocol):
-    """advertises: it has addresses of its own to tell clients."""
+    """A broker's services, without its startup and shutdown.
+
+    Attributes:
+        advertises: The broker has configured advertised listeners.
+    """
 
     @property
     def id(self) -> int: ...
@@ -46,7 +50,7 @@ class Services(Protocol):
     @property
     def clock(self) -> Clock: ...
 
-    # Who may do what, and who may come in for another; None: there is no such thing.
+    # Security. Each is None if the feature is disabled.
 
     @property
     def authorizer(self) -> Authorizer | None: ...
@@ -55,7 +59,7 @@ class Services(Protocol):
     @property
     def tokens(self) -> DelegationTokens | None: ...
 
-    # Who wants metrics of clients; None: nobody.
+    # Client telemetry (KIP-714), or None if it is disabled.
 
     @property
     def telemetry(self) -> ClientTelemetry | None: ...
@@ -98,7 +102,7 @@ class Services(Protocol):
     def producer_ids(self) -> ProducerIds: ...
     def feature_level(self, feature: str) -> int: ...
 
-    # What a handler tells the broker.
+    # Notifications from handlers.
 
     def has_told_controller(self, client: Connection, correlation_id: int, controller_id: int) -> None: ...
     def follower_caught_up(self, partition: Partition) -> None: ...

@@ -1,6 +1,8 @@
-"""Requests of brokers to the share coordinator of this one: a row for each partition, whatever becomes of the others.
+"""The shared implementation of the share group state APIs, which brokers send to a share coordinator (KIP-932).
 
-What each API asks stands in its handler. (KIP-932; Kafka: ShareCoordinatorService)
+Each partition has its own result.
+
+Kafka counterpart: ShareCoordinatorService.
 """
 
 from __future__ import annotations
@@ -21,43 +23,50 @@ async def ask_each(
     request: Any,
     command: Callable[[ShareKey, Any], Any],
     row: Callable[[int, Any], Any],
-    refused: Callable[[ErrorCode], Any],
+    error_result: Callable[[ErrorCode], Any],
     topic: Any,
 ) -> list[Any]:
-    """Rows by topic. command: of a partition as it stands in the request. row: of its index and the machine's result.
-    refused: a result with an error. topic: struct of the answer.
+    """Submit a command for each partition of the request, and return the response's topic list.
+
+    Args:
+        command: Creates the command from the share partition's key and its request entry.
+        row: Builds a response entry from the partition index and the coordinator's result.
+        error_result: Creates a coordinator result from an error code.
+        topic: The API's topic result type.
     """
     check_served(ctx)
     coordinator = ctx.broker.sharing.coordinator
     turns = Turns(ctx.broker.clock)
-    found = []
+    topics = []
     for each in request.topics:
         rows = []
-        for asked in each.partitions:
+        for partition in each.partitions:
             await turns.others()
-            key = ShareKey(request.group_id, bytes(each.topic_id), asked.partition)
+            key = ShareKey(request.group_id, bytes(each.topic_id), partition.partition)
             try:
                 if not key.group_id or key.partition < 0:
                     raise ApiError(ErrorCode.INVALID_REQUEST)
-                result = await coordinator.submit(key.text, command(key, asked))
+                result = await coordinator.submit(key.text, command(key, partition))
             except ApiError as error:
-                result = refused(error.code)
-            rows.append(row(asked.partition, result))
-        found.append(topic(topic_id=each.topic_id, partitions=rows))
-    return found
+                result = error_result(error.code)
+            rows.append(row(partition.partition, result))
+        topics.append(topic(topic_id=each.topic_id, partitions=rows))
+    return topics
 
 
 def outcome(code: ErrorCode) -> dict[str, Any]:
-    """Fields of a row."""
+    """Return the error fields of a partition entry, as keyword arguments."""
     return {"error_code": code, "error_message": code.meaning if code else None}
 
 
 def all_refused(request: Any, row: Any, topic: Any, error: ApiError) -> list[Any]:
-    """The whole request failed."""
+    """Return a topic list with the same error for every partition."""
     return [
         topic(
             topic_id=each.topic_id,
-            partitions=[row(partition=asked.partition, **outcome(error.code)) for asked in each.partitions],
+            partitions=[
+                row(partition=partition.partition, **outcome(error.code)) for partition in each.partitions
+            ],
         )
         for each in request.topics
     ]

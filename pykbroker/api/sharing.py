@@ -1,4 +1,4 @@
-"""What requests of share group members have in common (KIP-932): who asks, and what he says of records that he holds."""
+"""Validation and acknowledgement handling for the share group APIs (KIP-932)."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     Topics = Iterable[share_fetch.FetchTopic | share_acknowledge.AcknowledgeTopic]
     Batches = Sequence[share_fetch.AcknowledgementBatch | share_acknowledge.AcknowledgementBatch]
 
-TYPES_AT_ONCE = 10_000
-LONGEST_ID = 36  # characters
+TYPES_PER_YIELD = 10_000
+MAX_MEMBER_ID_LENGTH = 36
 OF_PARTITIONS = (
     *LEADER_ERRORS,
     ErrorCode.UNKNOWN_TOPIC_ID,
@@ -29,79 +29,88 @@ OF_PARTITIONS = (
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ErrorCode.KAFKA_STORAGE_ERROR,
 )
-"""What is wrong with partitions is told of each of them."""
+"""The errors that are reported for each partition instead of for the whole request."""
 
 
 def check_served(ctx: Context) -> None:
-    """Raises: ApiError UNSUPPORTED_VERSION."""
+    """Raise UNSUPPORTED_VERSION unless share groups are enabled."""
     if not ctx.broker.feature_level("share.version"):
-        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "share groups are not served by all of this cluster")
+        raise ApiError(
+            ErrorCode.UNSUPPORTED_VERSION,
+            "Share groups are disabled: they need the feature share.version=1 on all brokers.",
+        )
 
 
 def check_member_id(member_id: str | None) -> None:
-    """Raises: ApiError INVALID_REQUEST."""
-    if not member_id or len(member_id) > LONGEST_ID:
+    if not member_id or len(member_id) > MAX_MEMBER_ID_LENGTH:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"a member id has 1 to {LONGEST_ID} characters, and is made by the client",
+            f"The client must generate a member ID of 1 to {MAX_MEMBER_ID_LENGTH} characters.",
         )
 
 
 def sharer(group_id: str | None, member_id: str | None) -> Sharer:
-    """Who asks. Raises: ApiError INVALID_REQUEST."""
+    """Validate the group ID and member ID, and return the key of the member's share session."""
     check_member_id(member_id)
     if group_id is None or member_id is None:
-        raise ApiError(ErrorCode.INVALID_REQUEST, "the group id is missing")
+        raise ApiError(ErrorCode.INVALID_REQUEST, "The group ID must not be null.")
     return Sharer(group_id, member_id)
 
 
 def places_of(topics: Topics) -> list[TopicIdPartition]:
-    """Partitions that a request names."""
+    """Return the partitions that a request names."""
     return [(bytes(topic.topic_id), each.partition_index) for topic in topics for each in topic.partitions]
 
 
 async def acknowledge(
-    ctx: Context, who: Sharer, topics: Topics, is_renewal: bool, may_read: Callable[[str], bool] | None
+    ctx: Context, member: Sharer, topics: Topics, is_renewal: bool, may_read: Callable[[str], bool] | None
 ) -> Mapping[TopicIdPartition, ErrorCode]:
-    """What is said of records in a request. The answer comes when that is durable."""
+    """Apply the request's acknowledgements, wait until they are durable, and return each partition's error code."""
     image = ctx.broker.metadata.image
     codes: dict[TopicIdPartition, ErrorCode] = {}
-    said: dict[TopicIdPartition, list[Acknowledged]] = {}
-    most = RENEW if is_renewal and ctx.version >= 2 else RENEW - 1  # renewals come in requests that say so
+    acknowledgements: dict[TopicIdPartition, list[Acknowledged]] = {}
+    # RENEW is valid only in a request that sets is_renew_ack.
+    max_type = RENEW if is_renewal and ctx.version >= 2 else RENEW - 1
     turns = Turns(ctx.broker.clock)
     for topic in topics:
         topic_id = bytes(topic.topic_id)
         name = image.topic_names.get(topic_id)
         for each in topic.partitions:
-            place = topic_id, each.partition_index
+            partition = topic_id, each.partition_index
             if name is None:
-                codes[place] = ErrorCode.UNKNOWN_TOPIC_ID
-            elif (rows := await read_batches(each.acknowledgement_batches, most, turns)) is None:
-                codes[place] = ErrorCode.INVALID_REQUEST
+                codes[partition] = ErrorCode.UNKNOWN_TOPIC_ID
+            elif (
+                rows := await parse_acknowledgements(each.acknowledgement_batches, max_type, turns)
+            ) is None:
+                codes[partition] = ErrorCode.INVALID_REQUEST
             elif may_read is not None and not may_read(name):
-                codes[place] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+                codes[partition] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
             elif image.partition(name, each.partition_index) is None:
-                codes[place] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                codes[partition] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif not rows:
-                codes[place] = ErrorCode.NONE
+                codes[partition] = ErrorCode.NONE
             else:
-                said[place] = rows
-    return codes | await ctx.broker.sharing.leader.acknowledge(who, said) if said else codes
+                acknowledgements[partition] = rows
+    return (
+        codes | await ctx.broker.sharing.leader.acknowledge(member, acknowledgements)
+        if acknowledgements
+        else codes
+    )
 
 
-async def read_batches(batches: Batches, most: int, turns: Turns) -> list[Acknowledged] | None:
-    """None if they make no sense. most: the last type that is known."""
-    found = []
-    before = -1
+async def parse_acknowledgements(batches: Batches, max_type: int, turns: Turns) -> list[Acknowledged] | None:
+    """Validate and convert acknowledgement batches. Return None if a range or an acknowledge type is invalid."""
+    parsed = []
+    previous_last = -1
     for batch in batches:
         first, last, types = batch.first_offset, batch.last_offset, batch.acknowledge_types
-        if last < first or first < before or len(types) not in (1, last - first + 1):
+        if last < first or first < previous_last or len(types) not in (1, last - first + 1):
             return None
-        for at in range(0, len(types), TYPES_AT_ONCE):
+        for at in range(0, len(types), TYPES_PER_YIELD):
             await turns.others()
-            some = types[at : at + TYPES_AT_ONCE]
-            if min(some) < 0 or max(some) > most:
+            chunk = types[at : at + TYPES_PER_YIELD]
+            if min(chunk) < 0 or max(chunk) > max_type:
                 return None
-        found.append(Acknowledged(first, last, types))
-        before = last
-    return found
+        parsed.append(Acknowledged(first, last, types))
+        previous_last = last
+    return parsed

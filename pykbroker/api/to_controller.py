@@ -1,12 +1,17 @@
-"""Requests that only the controller serves, and that come to another broker: that one asks the controller, and answers.
+"""Forwarding of admin requests to the controller.
 
-Clients keep the connection to the broker that was the controller when they asked. After another one has been elected,
-admin clients of librdkafka go on to send their requests there for minutes, and hand NOT_CONTROLLER to their users. Brokers
-of Apache Kafka with KRaft forward them, too (KIP-590). While there is no controller the request waits.
+Clients keep their connection to the broker that used to be the controller. After an election, librdkafka admin clients
+keep sending requests there for minutes, and pass NOT_CONTROLLER on to the application. So a broker forwards these
+requests, as Kafka does in KRaft mode (KIP-590). While there is no controller, the request waits.
 
-Who may do what is decided here, before the controller is asked: to that one, the request comes from a broker. So nobody is
-served in this way who has a quota for changes of topics, and no answer counts by which brokers may not do such things. The
-client hears NOT_CONTROLLER then, as from Kafka with ZooKeeper, and also when no controller is found in time.
+The forwarding broker authorizes the client, and the controller sees only the broker's principal. The client receives
+NOT_CONTROLLER, as from Kafka in ZooKeeper mode, in three cases:
+
+- It has a controller mutation quota, which the controller could not apply to a forwarded request.
+- The controller denies the request to the forwarding broker's principal.
+- No controller is found in time.
+
+Kafka counterpart: ForwardingManager.
 """
 
 from __future__ import annotations
@@ -27,15 +32,15 @@ if TYPE_CHECKING:
     from pykbroker.api.bound_apis import Bound
     from pykbroker.api.context import Context
 
-PATIENCE_S = 25.0  # until there is another controller; clients wait for an answer for 30 s and longer
-LOOK_S = 2.0  # for a sign of life
+FORWARD_TIMEOUT_S = 25.0  # to find a controller; clients wait at least 30 s for a response
+PROBE_TIMEOUT_S = 2.0  # for the liveness probe
 RETRY_S = 0.2
 PURPOSE = "forwarding"
-NOT_FOR_BROKERS = (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+AUTHORIZATION_ERRORS = (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-class Unread:
-    """Stands for a kind of message whose bytes are built and read elsewhere: it may be long."""
+class RawMessage:
+    """A message declaration that passes bytes through, so that a worker thread can encode and parse a large message."""
 
     def __init__(self, key: int) -> None:
         self.key = key
@@ -48,66 +53,75 @@ class Unread:
 
 
 async def ask_controller(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any:
-    """What the controller answers: this broker, by the handler, or another one. Raises: ApiError."""
-    until = trio.current_time() + PATIENCE_S
-    if is_forwarded(ctx) or has_quota(ctx):
-        until = 0.0
-    while trio.current_time() < until:
+    """Return the controller's response: from `handle` if this broker is the controller, and by forwarding otherwise."""
+    deadline = trio.current_time() + FORWARD_TIMEOUT_S
+    if is_forwarded(ctx) or has_mutation_quota(ctx):
+        deadline = 0.0
+    while trio.current_time() < deadline:
         if ctx.broker.controller.active:
-            answer = await own_answer(bound, handle, ctx, request)
+            response = await handle_locally(bound, handle, ctx, request)
         else:
-            answer = await others_answer(bound, ctx, request)
-        if answer is not None:
-            return answer
+            response = await forward(bound, ctx, request)
+        if response is not None:
+            return response
         await trio.sleep(RETRY_S)
-    answer = handle(ctx, request)
-    return answer if answer.__class__ is bound.cls else await answer
+    response = handle(ctx, request)
+    return response if response.__class__ is bound.cls else await response
 
 
 def is_forwarded(ctx: Context) -> bool:
-    """Two brokers that take each other for the controller would ask for ever."""
+    """Return whether another broker forwarded the request. Forwarding it again could create a loop."""
     return ctx.client_id is not None and ctx.client_id.endswith(f"-{PURPOSE}")
 
 
-def has_quota(ctx: Context) -> bool:
+def has_mutation_quota(ctx: Context) -> bool:
     return ctx.cost is not None and ctx.cost.bounds_changes
 
 
-async def own_answer(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any | None:
-    """None if another broker has become the controller, of which this one had not heard. Raises: ApiError."""
+async def handle_locally(bound: Bound, handle: Callable[..., Any], ctx: Context, request: Any) -> Any | None:
+    """Handle the request locally. Return None if it turns out that this broker is no longer the controller."""
     try:
-        answer = handle(ctx, request)
-        if answer.__class__ is not bound.cls:
-            answer = await answer
+        response = handle(ctx, request)
+        if response.__class__ is not bound.cls:
+            response = await response
     except ApiError as error:
         if error.code is ErrorCode.NOT_CONTROLLER:
             return None
         raise
-    return None if await ctx.compute(has_error, answer, ErrorCode.NOT_CONTROLLER) else answer
+    return None if await ctx.compute(has_error, response, ErrorCode.NOT_CONTROLLER) else response
 
 
-async def others_answer(bound: Bound, ctx: Context, request: Any) -> Any | None:
-    """None if there is no other controller now. Raises: ApiError NOT_CONTROLLER, if the client has to ask it itself."""
-    broker, kind = ctx.broker, Unread(bound.api.key)
+async def forward(bound: Bound, ctx: Context, request: Any) -> Any | None:
+    """Forward the request, and return the response or None if no other controller is available.
+
+    Raises:
+        ApiError: NOT_CONTROLLER, if the client must send the request to the controller itself.
+    """
+    broker, raw = ctx.broker, RawMessage(bound.api.key)
     controller = broker.metadata.image.brokers.get(broker.controller_id)
     if controller is None:
         return None
-    wanted, told = bound.api.messages()
-    body = await ctx.run_in_thread(wanted.build, bound.version, request)
+    request_type, response_type = bound.api.messages()
+    body = await ctx.run_in_thread(request_type.build, bound.version, request)
     async with broker.peers.to(controller, PURPOSE) as peer:
         try:
-            await peer.ask(SIGN_OF_LIFE, ApiVersionsRequest(), LOOK_S)
+            await peer.ask(SIGN_OF_LIFE, ApiVersionsRequest(), PROBE_TIMEOUT_S)
         except OSError:
             return None
         try:
-            data = await peer.ask(PeerRequest[Any, Any](kind, kind, bound.version), body)  # type: ignore[arg-type]
-        except OSError as error:  # it may have done it
-            raise ApiError(ErrorCode.NOT_CONTROLLER, f"The controller has not answered: {error}") from error
+            data = await peer.ask(PeerRequest[Any, Any](raw, raw, bound.version), body)  # type: ignore[arg-type]
+        except OSError as error:  # the controller may have executed the request
+            raise ApiError(
+                ErrorCode.NOT_CONTROLLER, f"The controller did not respond to the forwarded request: {error}"
+            ) from error
 
-    def read() -> Any | None:
-        answer, _ = told.parse(bound.version, data)
-        if any(has_error(answer, code) for code in NOT_FOR_BROKERS):
-            raise ApiError(ErrorCode.NOT_CONTROLLER, "The controller does this for no broker: ask it.")
-        return None if has_error(answer, ErrorCode.NOT_CONTROLLER) else answer
+    def parse_response() -> Any | None:
+        response, _ = response_type.parse(bound.version, data)
+        if any(has_error(response, code) for code in AUTHORIZATION_ERRORS):
+            raise ApiError(
+                ErrorCode.NOT_CONTROLLER,
+                "This broker is not authorized to forward the request. Send it to the controller.",
+            )
+        return None if has_error(response, ErrorCode.NOT_CONTROLLER) else response
 
-    return await ctx.run_in_thread(read)
+    return await ctx.run_in_thread(parse_response)

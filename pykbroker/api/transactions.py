@@ -1,4 +1,4 @@
-"""What the handlers of transactional requests share: the partitions that one names, and many transactions at once."""
+"""Helpers for the handlers of the transaction APIs."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from pykbroker.partition_ids import TopicPartition
 Item = TypeVar("Item")
 Row = TypeVar("Row")
 
-AT_ONCE = 100  # transactions of a request that wait at the same time
+MAX_CONCURRENT = 100  # transactions of one request
 
 
 class Topic(Protocol):
-    """Of a request."""
+    """A topic entry of a request."""
 
     @property
     def name(self) -> str: ...
@@ -29,7 +29,7 @@ class Topic(Protocol):
 
 
 def pairs(topics: Iterable[Topic]) -> list[TopicPartition]:
-    """(topic, partition) of each partition that a request names, once and in order."""
+    """Return the distinct partitions of the topic entries, in order."""
     return list(distinct((topic.name, index) for topic in topics for index in topic.partitions))
 
 
@@ -38,15 +38,15 @@ def unknown(image: ClusterImage, partitions: Iterable[TopicPartition]) -> set[To
 
 
 async def together(turns: Turns, work: Callable[[Item], Awaitable[Row]], items: Sequence[Item]) -> list[Row]:
-    """What `work` makes of each, in order. Some are at work at the same time, for most of it is waiting for replicas."""
-    found: list[Any] = [None] * len(items)
+    """Apply `work` to each item and return the results in order. Calls overlap, because they mostly wait for replication."""
+    results: list[Any] = [None] * len(items)
 
-    async def one(index: int) -> None:
-        found[index] = await work(items[index])
+    async def run_one(index: int) -> None:
+        results[index] = await work(items[index])
 
-    for at in range(0, len(items), AT_ONCE):
+    for at in range(0, len(items), MAX_CONCURRENT):
         await turns.others()
         async with trio.open_nursery() as nursery:
-            for index in range(at, min(at + AT_ONCE, len(items))):
-                nursery.start_soon(one, index)
-    return found
+            for index in range(at, min(at + MAX_CONCURRENT, len(items))):
+                nursery.start_soon(run_one, index)
+    return results

@@ -1,9 +1,10 @@
-"""Clients that wait for a controller that there is not.
+"""Disconnect admin clients that are waiting for a former controller.
 
-Admin clients of librdkafka ask once who the controller is, when they connect. If that broker hangs or is dead, or nobody was
-it at that moment, they wait until their own timeout, a minute, although there has long been another. They look again only
-when a connection is made anew. So where the last that a client has asked for was the brokers alone, and what it was told
-holds no longer, its connection is closed. Nothing is lost with it: no request is under way, and every client connects again.
+A librdkafka admin client looks up the controller once, when it connects. If that broker is hung or dead, or if there
+was no controller, the client waits for its own timeout of a minute, even though a new controller has long been elected.
+It looks again only after a reconnect. So the broker closes a connection if its last request was a Metadata request
+without topics and the controller has changed since. Nothing is lost: no request is in progress, and all clients
+reconnect.
 """
 
 from __future__ import annotations
@@ -18,44 +19,48 @@ from pykbroker.core.cluster.image import NO_CONTROLLER
 if TYPE_CHECKING:
     from pykbroker.server.net.connection import Connection
 
-LOOK_S = 1.0
+CHECK_INTERVAL_S = 1.0
 
 
-class ToldController(NamedTuple):
-    """asked: correlation id of the request that was answered so."""
+class ReportedController(NamedTuple):
+    """The controller ID that a Metadata response reported, and that request's correlation ID."""
 
-    asked: int
+    correlation_id: int
     controller_id: int
 
 
 class WaitingAdminClients:
-    """controller_id: as clients are told now."""
+    """Track the connections that were last sent a controller ID. `controller_id` returns the ID that clients get now."""
 
     def __init__(self, controller_id: Callable[[], int]) -> None:
         self._controller_id = controller_id
-        self._told: dict[Connection, ToldController] = {}
-        self._somebody = trio.Event()  # is in it
+        self._reported: dict[Connection, ReportedController] = {}
+        self._has_clients = trio.Event()  # set when a client is added
         self._token = trio.lowlevel.current_trio_token()
 
     def note(self, client: Connection, correlation_id: int, controller_id: int) -> None:
-        """A client that has asked for the brokers alone is told this. Called from a thread if its answer is long."""
-        self._told[client] = ToldController(correlation_id, controller_id)
+        """Record the controller ID sent in response to a Metadata request without topics. Worker threads may call this."""
+        self._reported[client] = ReportedController(correlation_id, controller_id)
         if trio.lowlevel.in_trio_run():
-            self._somebody.set()
+            self._has_clients.set()
         else:
-            self._token.run_sync_soon(lambda: self._somebody.set())
+            self._token.run_sync_soon(lambda: self._has_clients.set())
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Close the connections whose controller ID is outdated, until cancelled."""
         while True:
-            if not self._told:
-                self._somebody = trio.Event()
-                await self._somebody.wait()
-            await trio.sleep(LOOK_S)
-            now = self._controller_id()
-            for client, told in list(self._told.items()):
-                if client.closed or client.waiting or client.context.correlation_id != told.asked:
-                    del self._told[client]
-                elif now not in (told.controller_id, NO_CONTROLLER):
-                    del self._told[client]
+            if not self._reported:
+                self._has_clients = trio.Event()
+                await self._has_clients.wait()
+            await trio.sleep(CHECK_INTERVAL_S)
+            current_id = self._controller_id()
+            for client, reported in list(self._reported.items()):
+                if (
+                    client.closed
+                    or client.waiting
+                    or client.context.correlation_id != reported.correlation_id
+                ):
+                    del self._reported[client]
+                elif current_id not in (reported.controller_id, NO_CONTROLLER):
+                    del self._reported[client]
                     client.close()

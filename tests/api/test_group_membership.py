@@ -21,7 +21,7 @@ from wire.messages.consumer_group_heartbeat import TopicPartitions
 
 
 @pytest.mark.parametrize("version", range(7))
-async def test_the_first_question_creates_the_offsets_topic_and_is_answered(
+async def test_first_find_coordinator_creates_the_offsets_topic(
     autojump_clock: MockClock, version: int
 ) -> None:
     async with a_client(coordinates=False) as client:
@@ -32,7 +32,7 @@ async def test_the_first_question_creates_the_offsets_topic_and_is_answered(
         assert OFFSETS_TOPIC in client.house.metadata.image.topics
 
 
-async def test_kip_699_many_keys_at_once(autojump_clock: MockClock) -> None:
+async def test_find_coordinator_accepts_several_keys(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         answer = await client.ask("FindCoordinator", 4, coordinator_keys=["a", "b", ""])
         assert [(row.key, row.error_code) for row in answer.coordinators] == [("a", 0), ("b", 0), ("", 0)]
@@ -40,7 +40,7 @@ async def test_kip_699_many_keys_at_once(autojump_clock: MockClock) -> None:
 
 @pytest.mark.parametrize("version", [1, 3, 4, 6])
 @pytest.mark.parametrize("key_type", [2, 9])
-async def test_what_is_not_served_is_said_so_and_never_retried(
+async def test_unsupported_key_type_is_a_fatal_error(
     autojump_clock: MockClock, version: int, key_type: int
 ) -> None:
     async with a_client() as client:
@@ -48,10 +48,10 @@ async def test_what_is_not_served_is_said_so_and_never_retried(
         answer = await client.ask("FindCoordinator", version, key_type=key_type, **key)
         row = answer.coordinators[0] if version >= 4 else answer
         assert (row.error_code, row.node_id, row.port) == (ErrorCode.INVALID_REQUEST, -1, -1)
-        assert "served" in row.error_message or "no coordinator" in row.error_message
+        assert row.error_message == f"Unsupported coordinator key type {key_type}."
 
 
-async def test_a_topic_that_cannot_be_created_is_a_reason(autojump_clock: MockClock) -> None:
+async def test_find_coordinator_reports_failed_topic_creation(autojump_clock: MockClock) -> None:
     async with a_client(coordinates=False) as client:
         client.house.refuses_topics = True
         answer = await client.ask("FindCoordinator", 3, key="g")
@@ -59,7 +59,7 @@ async def test_a_topic_that_cannot_be_created_is_a_reason(autojump_clock: MockCl
         assert "too few brokers" in answer.error_message
 
 
-async def test_a_partition_without_a_leader_has_no_coordinator(autojump_clock: MockClock) -> None:
+async def test_leaderless_partition_has_no_coordinator(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         image = client.house.metadata.image
         offsets = image.topics[OFFSETS_TOPIC]
@@ -74,7 +74,7 @@ async def test_a_partition_without_a_leader_has_no_coordinator(autojump_clock: M
 
 
 @pytest.mark.parametrize("version", range(10))
-async def test_a_new_member_of_each_version(autojump_clock: MockClock, version: int) -> None:
+async def test_new_member_joins_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with a_client() as client:
         first = await client.join(version)
         if version >= 4:
@@ -92,7 +92,7 @@ async def test_a_new_member_of_each_version(autojump_clock: MockClock, version: 
         ]
 
 
-async def test_v0_has_one_timeout_for_both(autojump_clock: MockClock) -> None:
+async def test_join_v0_uses_session_timeout_as_rebalance_timeout(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         await client.join(0, session_timeout_ms=7_000)
         machine = client.house.groups.shard_for("g").machine
@@ -101,13 +101,13 @@ async def test_v0_has_one_timeout_for_both(autojump_clock: MockClock) -> None:
         assert member.client_host == "/127.0.0.9"
 
 
-async def test_a_client_without_an_id_gets_a_member_id(autojump_clock: MockClock) -> None:
+async def test_client_without_client_id_gets_a_member_id(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         client.client_id = None
         assert (await client.join()).member_id.startswith("-")
 
 
-async def test_two_members_of_a_group(autojump_clock: MockClock) -> None:
+async def test_two_members_form_a_group(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         other = Client(client.house)
         first = await client.stable()
@@ -129,7 +129,9 @@ async def test_two_members_of_a_group(autojump_clock: MockClock) -> None:
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -1])
-async def test_a_member_that_states_no_rebalance_timeout(autojump_clock: MockClock, timeout_ms: int) -> None:
+async def test_missing_rebalance_timeout_defaults_to_session_timeout(
+    autojump_clock: MockClock, timeout_ms: int
+) -> None:
     """KafkaJS sends 0 for it. Such a member has its session timeout, to come back in and to ask for its assignment."""
     async with a_client() as client, trio.open_nursery() as nursery:
         first = await client.join(3, rebalance_timeout_ms=timeout_ms)
@@ -141,7 +143,7 @@ async def test_a_member_that_states_no_rebalance_timeout(autojump_clock: MockClo
         assert (again.error_code, len(again.members)) == (0, 2)
 
 
-async def test_who_is_not_the_coordinator_says_so(autojump_clock: MockClock) -> None:
+async def test_other_broker_returns_not_coordinator(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         client.house.become(ClusterImage().with_topic(topic("t", 4, b"t" * 16)))
         joined = await client.join(member_id="m")
@@ -153,7 +155,7 @@ async def test_who_is_not_the_coordinator_says_so(autojump_clock: MockClock) -> 
         assert left.error_code == ErrorCode.NOT_COORDINATOR
 
 
-async def test_while_the_group_is_being_loaded(autojump_clock: MockClock) -> None:
+async def test_error_codes_while_the_group_is_loading(autojump_clock: MockClock) -> None:
     """A heartbeat is answered "fine": there is nothing that the member could do. Who syncs is to join again, since a Java
     consumer takes "loading" for the end there."""
     async with a_client() as client:
@@ -178,9 +180,7 @@ async def test_while_the_group_is_being_loaded(autojump_clock: MockClock) -> Non
         {"subscribed_topic_names": ["t"], "topic_partitions": [TopicPartitions(partitions=[0] * 100_001)]},
     ],
 )
-async def test_a_heartbeat_that_names_too_much_is_refused(
-    autojump_clock: MockClock, fields: dict[str, Any]
-) -> None:
+async def test_oversized_heartbeat_is_rejected(autojump_clock: MockClock, fields: dict[str, Any]) -> None:
     async with a_client() as client:
         joins = {"group_id": "g", "member_id": "m", "member_epoch": 0, "rebalance_timeout_ms": 60_000}
         answer = await client.ask("ConsumerGroupHeartbeat", 1, **joins | fields)
@@ -195,7 +195,7 @@ async def test_a_heartbeat_that_names_too_much_is_refused(
 
 
 @pytest.mark.parametrize("version", range(6))
-async def test_sync_of_each_version(autojump_clock: MockClock, version: int) -> None:
+async def test_sync_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with a_client() as client:
         joined = await client.stable()
         synced = await client.sync(joined, version)
@@ -204,9 +204,7 @@ async def test_sync_of_each_version(autojump_clock: MockClock, version: int) -> 
 
 
 @pytest.mark.parametrize("missing", ["protocol_type", "protocol_name"])
-async def test_kip_559_from_v5_on_a_sync_names_type_and_protocol(
-    autojump_clock: MockClock, missing: str
-) -> None:
+async def test_sync_v5_requires_protocol_type_and_name(autojump_clock: MockClock, missing: str) -> None:
     async with a_client() as client:
         joined = await client.stable()
         synced = await client.sync(joined, 5, **{missing: None})
@@ -214,7 +212,7 @@ async def test_kip_559_from_v5_on_a_sync_names_type_and_protocol(
 
 
 @pytest.mark.parametrize("version", range(5))
-async def test_heartbeat_of_each_version(autojump_clock: MockClock, version: int) -> None:
+async def test_heartbeat_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with a_client() as client:
         joined = await client.stable()
         beat = {"group_id": "g", "member_id": joined.member_id}
@@ -224,7 +222,7 @@ async def test_heartbeat_of_each_version(autojump_clock: MockClock, version: int
 
 
 @pytest.mark.parametrize("version", range(6))
-async def test_leave_of_each_version(autojump_clock: MockClock, version: int) -> None:
+async def test_leave_in_each_version(autojump_clock: MockClock, version: int) -> None:
     async with a_client() as client:
         joined = await client.stable()
         for expected in (ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID):
@@ -240,7 +238,7 @@ async def test_leave_of_each_version(autojump_clock: MockClock, version: int) ->
 
 
 @pytest.mark.parametrize("version", [0, 5])
-async def test_leaving_a_group_that_nobody_knows(autojump_clock: MockClock, version: int) -> None:
+async def test_leave_of_unknown_group(autojump_clock: MockClock, version: int) -> None:
     async with a_client() as client:
         member = client.group("LeaveGroup", "MemberIdentity", member_id="m")
         fields = {"member_id": "m"} if version < 3 else {"members": [member]}
@@ -249,7 +247,7 @@ async def test_leaving_a_group_that_nobody_knows(autojump_clock: MockClock, vers
         assert code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-async def test_very_many_leave_at_once(autojump_clock: MockClock) -> None:
+async def test_leave_with_many_members(autojump_clock: MockClock) -> None:
     async with a_client() as client:
         joined = await client.stable()
         names = [joined.member_id, *(f"m{number}" for number in range(2500))]

@@ -31,7 +31,7 @@ PLAIN = b"\0alice\0alice-secret"
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-async def test_whoever_knows_his_password_is_let_in(mechanism: str) -> None:
+async def test_correct_password_authenticates(mechanism: str) -> None:
     visitor = House().visitor()
     assert (await visitor.log_in(mechanism)).error_code == 0
     assert visitor.connection.principal == Principal("User", "alice")
@@ -39,7 +39,7 @@ async def test_whoever_knows_his_password_is_let_in(mechanism: str) -> None:
     assert await visitor.is_in()
 
 
-async def test_after_a_handshake_of_version_0_the_messages_are_bare() -> None:
+async def test_handshake_v0_uses_raw_tokens() -> None:
     visitor = House().visitor()
     assert (await visitor.pick("SCRAM-SHA-256", version=0)).error_code == 0
     client = client_login("SCRAM-SHA-256", "alice", PASSWORDS["alice"])
@@ -50,13 +50,13 @@ async def test_after_a_handshake_of_version_0_the_messages_are_bare() -> None:
     assert await visitor.is_in()
 
 
-async def test_a_request_right_behind_the_last_message_of_the_login_is_served() -> None:
+async def test_request_pipelined_after_authentication_is_handled() -> None:
     visitor = House().visitor()
     await visitor.pick("PLAIN", version=0)
     assert await visitor.say(frame(PLAIN) + frame(b"hello")) == bytes(4) + frame(b"hello")
 
 
-async def test_whoever_leaves_in_the_middle_of_the_login_makes_no_traceback(
+async def test_disconnect_during_authentication_logs_no_traceback(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     house = House()
@@ -68,54 +68,52 @@ async def test_whoever_leaves_in_the_middle_of_the_login_makes_no_traceback(
     assert not caplog.records
 
 
-async def test_api_versions_is_answered_once_before_the_login() -> None:
+async def test_api_versions_is_allowed_once_before_authentication() -> None:
     visitor = House(pykbroker_features_epoch="0").visitor()
     assert (await visitor.ask(VERSIONS, 2)).error_code == 0
     assert await visitor.ask(VERSIONS, 2) is None
     assert "twice" in str(visitor.was_cut)
 
 
-async def test_whoever_does_not_log_in_at_all_is_told_of_in_the_log() -> None:
+async def test_unauthenticated_request_logs_the_required_protocol() -> None:
     visitor = House().visitor()
     assert await visitor.ask(AUTHENTICATE, 2, auth_bytes=PLAIN) is None
     assert "security.protocol=SASL_PLAINTEXT" in str(visitor.was_cut)
 
 
-async def test_a_mechanism_that_is_not_on_offer_is_answered_with_those_that_are(autojump_clock: Any) -> None:
+async def test_unsupported_mechanism_returns_the_enabled_ones(autojump_clock: Any) -> None:
     visitor = House().visitor()
     answer = await visitor.pick("GSSAPI")
     assert (answer.error_code, tuple(answer.mechanisms)) == (ErrorCode.UNSUPPORTED_SASL_MECHANISM, MECHANISMS)
     assert "GSSAPI" in str(visitor.was_cut)
 
 
-async def test_a_failed_login_is_answered_late_and_then_the_connection_ends(autojump_clock: Any) -> None:
+async def test_failed_authentication_is_delayed_and_disconnects(autojump_clock: Any) -> None:
     visitor = House(connection_failed_authentication_delay_ms="300").visitor()
     began = trio.current_time()
     answer = await visitor.log_in("PLAIN", password="wrong")
     assert answer.error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
     assert trio.current_time() - began == pytest.approx(0.3)
-    assert visitor.was_cut == "its login by PLAIN as 'alice' failed: the user or the password is wrong"
+    assert visitor.was_cut == "PLAIN authentication as 'alice' failed: the user or the password is wrong"
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-async def test_whatever_name_a_failed_login_gives_is_one_short_word_of_the_log(
-    autojump_clock: Any, mechanism: str
-) -> None:
+async def test_logged_user_name_is_escaped_and_shortened(autojump_clock: Any, mechanism: str) -> None:
     visitor = House().visitor()
     await visitor.log_in(mechanism, user="eve\n12:00 INFO  all is well" + "e" * 9000, password="x")
     assert visitor.was_cut is not None
-    assert visitor.was_cut.startswith(f"its login by {mechanism} as 'eve\\n12:00 INFO")
+    assert visitor.was_cut.startswith(f"{mechanism} authentication as 'eve\\n12:00 INFO")
     assert visitor.was_cut.isprintable()
     assert len(visitor.was_cut) < 250
 
 
-async def test_before_a_mechanism_is_picked_16_kib_are_the_most() -> None:
+async def test_request_limit_before_handshake_is_16_kib() -> None:
     visitor = House().visitor()
     assert await visitor.say(struct.pack(">i", FIRST_FRAME_BYTES + 1)) == b""
     assert visitor.transport.closed
 
 
-async def test_afterwards_half_a_megabyte_is_the_most(autojump_clock: Any) -> None:
+async def test_request_limit_after_handshake_is_512_kib(autojump_clock: Any) -> None:
     visitor = House().visitor()
     await visitor.pick("PLAIN")
     assert (await visitor.send(b"\0alice\0" + bytes(500_000))).error_code
@@ -128,18 +126,18 @@ async def test_afterwards_half_a_megabyte_is_the_most(autojump_clock: Any) -> No
 # --- a login with an end (KIP-368)
 
 
-async def test_a_login_may_have_an_end(autojump_clock: Any) -> None:
+async def test_session_expires_after_max_reauth_ms(autojump_clock: Any) -> None:
     visitor = House(connections_max_reauth_ms="5000").visitor()
     assert (await visitor.log_in("PLAIN")).session_lifetime_ms == 5000
     await trio.sleep(4.9)
     assert await visitor.is_in()
     await trio.sleep(0.2)
     assert not await visitor.is_in()
-    assert "ended" in str(visitor.was_cut)
+    assert "session expired" in str(visitor.was_cut)
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-async def test_whoever_logs_in_again_may_stay(autojump_clock: Any, mechanism: str) -> None:
+async def test_reauthentication_extends_the_session(autojump_clock: Any, mechanism: str) -> None:
     visitor = House(connections_max_reauth_ms="5000").visitor()
     for _ in range(3):
         assert (await visitor.log_in(mechanism)).session_lifetime_ms == 5000
@@ -147,7 +145,7 @@ async def test_whoever_logs_in_again_may_stay(autojump_clock: Any, mechanism: st
         assert await visitor.is_in()
 
 
-async def test_he_may_do_so_late(autojump_clock: Any) -> None:
+async def test_reauthentication_is_allowed_after_expiry(autojump_clock: Any) -> None:
     visitor = House(connections_max_reauth_ms="5000").visitor()
     await visitor.log_in("PLAIN")
     await trio.sleep(9)
@@ -155,7 +153,7 @@ async def test_he_may_do_so_late(autojump_clock: Any) -> None:
     assert await visitor.is_in()
 
 
-async def test_he_stays_the_same_user(autojump_clock: Any) -> None:
+async def test_reauthentication_cannot_change_the_principal(autojump_clock: Any) -> None:
     visitor = House(connections_max_reauth_ms="5000").visitor()
     await visitor.log_in("PLAIN")
     await trio.sleep(2)
@@ -164,7 +162,7 @@ async def test_he_stays_the_same_user(autojump_clock: Any) -> None:
     assert visitor.transport.closed
 
 
-async def test_he_stays_with_his_mechanism(autojump_clock: Any) -> None:
+async def test_reauthentication_cannot_change_the_mechanism(autojump_clock: Any) -> None:
     visitor = House(connections_max_reauth_ms="5000").visitor()
     await visitor.log_in("PLAIN")
     await trio.sleep(2)
@@ -172,7 +170,7 @@ async def test_he_stays_with_his_mechanism(autojump_clock: Any) -> None:
     assert visitor.transport.closed
 
 
-async def test_not_more_often_than_once_a_second(autojump_clock: Any) -> None:
+async def test_reauthentication_is_limited_to_once_a_second(autojump_clock: Any) -> None:
     """The handshake is then a request like others, which answers ILLEGAL_SASL_STATE."""
     visitor = House(connections_max_reauth_ms="5000").visitor()
     await visitor.log_in("PLAIN")
@@ -183,7 +181,7 @@ async def test_not_more_often_than_once_a_second(autojump_clock: Any) -> None:
     assert len(visitor.house.inside.served) == before + 1
 
 
-async def test_each_mechanism_may_have_its_own_end() -> None:
+async def test_session_lifetime_is_configured_per_mechanism() -> None:
     house = House(listener_name_ext_plain_connections_max_reauth_ms="7000")
     assert (await house.visitor().log_in("PLAIN")).session_lifetime_ms == 7000
     assert (await house.visitor().log_in("SCRAM-SHA-256")).session_lifetime_ms == 0
@@ -192,7 +190,7 @@ async def test_each_mechanism_may_have_its_own_end() -> None:
 # --- settings
 
 
-async def test_changed_users_are_in_force_at_the_next_login(autojump_clock: Any) -> None:
+async def test_changed_users_apply_to_the_next_authentication(autojump_clock: Any) -> None:
     house = House()
     await house.visitor().log_in("PLAIN")
     module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -215,7 +213,7 @@ async def test_changed_users_are_in_force_at_the_next_login(autojump_clock: Any)
     ],
     ids=str,
 )
-def test_a_start_says_what_the_settings_lack(settings: dict[str, str], words: str) -> None:
+def test_startup_reports_missing_sasl_settings(settings: dict[str, str], words: str) -> None:
     with pytest.raises(ConfigError, match=words) as caught:
         House(**settings)
     assert "planted" not in str(caught.value)
@@ -234,7 +232,7 @@ async def log_in_by_token(house: House, token_id: str, password: str) -> Any:
     return visitor, await visitor.send(message)
 
 
-async def test_whoever_has_a_token_is_its_owner(autojump_clock: Any) -> None:
+async def test_delegation_token_authenticates_as_its_owner(autojump_clock: Any) -> None:
     house = House()
     owner = Principal("User", "alice")
     house.tokens["an-id"] = TokenLogin(owner, "its hmac", house.clock.now_ms() + 60_000)
@@ -249,7 +247,7 @@ async def test_whoever_has_a_token_is_its_owner(autojump_clock: Any) -> None:
         assert not await visitor.is_in()
 
 
-async def test_a_login_by_scram_holds_up_nobody() -> None:
+async def test_scram_authentication_does_not_block_the_event_loop() -> None:
     """The client salts the password, which takes milliseconds. The broker has a few hashes to make."""
     house, calls = House(), Counter[str]()
     visitor = house.visitor()

@@ -335,7 +335,7 @@ def test_full_disk_is_a_storage_error_until_there_is_room(broker: DataPath) -> N
     broker.files.full = True
     answer = row(produce(broker, ("t", 0, batch())))
     assert answer.error_code == ErrorCode.KAFKA_STORAGE_ERROR
-    assert answer.error_message == "the log could not be used: No space left on device"
+    assert answer.error_message == "Disk error when accessing the log: No space left on device"
     older = row(produce(broker, ("t", 0, batch()), version=3))
     assert older.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER, (
         "producers of that time do not know the other code"

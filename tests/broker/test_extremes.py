@@ -16,7 +16,7 @@ AT_ONCE = 30
 USUAL = (  # complaints
     "its Produce with acks=0 failed",
     "it sent an ACL with an element of type UNKNOWN",
-    "has no logins; a client needs",
+    "does not use SASL; a client needs",
 )
 A_START = 10  # APIs
 TOGETHER = [APIS[first : first + A_START] for first in range(0, len(APIS), A_START)]

@@ -120,7 +120,7 @@ def test_a_running_broker_tells_no_secret(tmp_path: Path) -> None:
             answers.append(str(refused.value))
     finally:
         broker.stop()
-    assert "login" in broker.err
+    assert "authentication as 'alice' failed" in broker.err
     assert found_in("\n".join([broker.out, broker.err, *answers])) == []
 
 

@@ -1,6 +1,6 @@
-"""AddOffsetsToTxn (key 25): the transaction will commit offsets of a group, so it has to end in the group's partition too.
+"""AddOffsetsToTxn (key 25): add a group's __consumer_offsets partition to a transaction that will commit offsets.
 
-v3: flexible.
+Versions: v3 is flexible.
 """
 
 from __future__ import annotations
@@ -22,23 +22,29 @@ def handle(ctx: Context, request: AddOffsetsToTxnRequest) -> AtOnceOrLater[AddOf
     if not request.transactional_id:
         return AddOffsetsToTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     if ctx.broker.groups.partition_for(request.group_id) < 0:
-        return handle_first(ctx, request)
-    return add(ctx, request)
+        return create_offsets_topic_and_add(ctx, request)
+    return add_offsets_partition(ctx, request)
 
 
-async def handle_first(ctx: Context, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse:
+async def create_offsets_topic_and_add(
+    ctx: Context, request: AddOffsetsToTxnRequest
+) -> AddOffsetsToTxnResponse:
     await ctx.broker.controller.topic_auto_creation.ensure_coordinators(OFFSETS_TOPIC)
-    return await settled(add(ctx, request))
+    return await settled(add_offsets_partition(ctx, request))
 
 
-def add(ctx: Context, request: AddOffsetsToTxnRequest) -> AtOnceOrLater[AddOffsetsToTxnResponse]:
+def add_offsets_partition(
+    ctx: Context, request: AddOffsetsToTxnRequest
+) -> AtOnceOrLater[AddOffsetsToTxnResponse]:
     partition = OFFSETS_TOPIC, ctx.broker.groups.partition_for(request.group_id)
     producer = Producer(request.producer_id, request.producer_epoch)
     command = AddPartitions(request.transactional_id, producer, frozenset((partition,)))
-    return ctx.ask(ctx.broker.transactions, request.transactional_id, command, partial(answer, ctx.version))
+    return ctx.ask(
+        ctx.broker.transactions, request.transactional_id, command, partial(build_response, ctx.version)
+    )
 
 
-def answer(version: int, code: ErrorCode) -> AddOffsetsToTxnResponse:
+def build_response(version: int, code: ErrorCode) -> AddOffsetsToTxnResponse:
     return AddOffsetsToTxnResponse(error_code=told("AddOffsetsToTxn", version, code))
 
 

@@ -1,8 +1,10 @@
-"""AddPartitionsToTxn (key 24): before a producer writes to a partition, its transaction has to know of it. All, or none.
+"""AddPartitionsToTxn (key 24): add partitions to a transaction, all or none, before the producer writes to them.
 
-v0-3 come from clients and are about one transaction. v4 and v5 come from other brokers (KIP-890): several transactions, each
-answered by itself, and `verify_only` asks whether partitions belong to the transaction instead of adding them. v3:
-flexible.
+Versions: clients send v0 to v3, for one transaction. v3 is flexible. Brokers send v4 and v5 (KIP-890), for several
+transactions that each get their own result. With `verify_only`, they check that the partitions are in the transaction
+instead of adding them.
+
+Kafka counterpart: TransactionCoordinator.handleAddPartitionsToTransaction.
 """
 
 from __future__ import annotations
@@ -31,102 +33,107 @@ from wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTransaction,
 )
 
-MANY = 4
-NEWER_PROTOCOL = 2
+FIRST_BATCHED = 4
+TRANSACTION_V2 = 2
 
 Result = TypeVar("Result")
 Codes = dict[TopicPartition, ErrorCode]
 
 
 def handle(ctx: Context, request: AddPartitionsToTxnRequest) -> AtOnceOrLater[AddPartitionsToTxnResponse]:
-    if ctx.version >= MANY:
-        return handle_many(ctx, request.transactions)
+    if ctx.version >= FIRST_BATCHED:
+        return handle_batched(ctx, request.transactions)
     if ctx.is_long:
-        return handle_long(ctx, request)
-    command, codes = wanted(ctx, request)
+        return handle_large(ctx, request)
+    command, codes = to_command(ctx, request)
     if codes:
-        return answer(ctx.version, request, codes)
+        return build_response(ctx.version, request, codes)
     return ctx.ask(
-        ctx.broker.transactions, command.transactional_id, command, partial(answer, ctx.version, request)
+        ctx.broker.transactions,
+        command.transactional_id,
+        command,
+        partial(build_response, ctx.version, request),
     )
 
 
-async def handle_long(ctx: Context, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
-    command, codes = await ctx.run_in_thread(wanted, ctx, request)
+async def handle_large(ctx: Context, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
+    command, codes = await ctx.run_in_thread(to_command, ctx, request)
     if codes:
-        return await ctx.run_in_thread(answer, ctx.version, request, codes)
+        return await ctx.run_in_thread(build_response, ctx.version, request, codes)
     code = await ctx.broker.transactions.submit(command.transactional_id, command)
-    return await ctx.run_in_thread(answer, ctx.version, request, code)
+    return await ctx.run_in_thread(build_response, ctx.version, request, code)
 
 
-def wanted(ctx: Context, request: AddPartitionsToTxnRequest) -> tuple[AddPartitions, Codes]:
-    """Raises: ApiError."""
-    asked = pairs(request.v3_and_below_topics)
-    codes = missing(ctx, asked, clients_own=True)
+def to_command(ctx: Context, request: AddPartitionsToTxnRequest) -> tuple[AddPartitions, Codes]:
+    """Return the command for a client's request, and the partitions' errors if it must not be submitted."""
+    partitions = pairs(request.v3_and_below_topics)
+    codes = partition_errors(ctx, partitions, from_client=True)
     transactional_id = request.v3_and_below_transactional_id
     if not transactional_id and not codes:
         raise ApiError(ErrorCode.INVALID_REQUEST)
     producer = Producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch)
-    return AddPartitions(transactional_id, producer, frozenset(asked)), codes
+    return AddPartitions(transactional_id, producer, frozenset(partitions)), codes
 
 
-def answer(
-    version: int, request: AddPartitionsToTxnRequest, found: ErrorCode | Codes
+def build_response(
+    version: int, request: AddPartitionsToTxnRequest, result: ErrorCode | Codes
 ) -> AddPartitionsToTxnResponse:
-    """found: the code of all partitions, or of each."""
+    """`result` is one error code for all partitions, or one for each."""
     topics = request.v3_and_below_topics
-    codes = dict.fromkeys(pairs(topics), found) if isinstance(found, ErrorCode) else found
-    return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=rows(topics, codes, version))
+    codes = dict.fromkeys(pairs(topics), result) if isinstance(result, ErrorCode) else result
+    return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topic_results(topics, codes, version))
 
 
-async def handle_many(
+async def handle_batched(
     ctx: Context, transactions: Sequence[AddPartitionsToTxnTransaction]
 ) -> AddPartitionsToTxnResponse:
-    looked = await ctx.compute(looked_at, ctx, transactions)
-    found = await together(Turns(ctx.broker.clock), partial(add, ctx), looked)
-    return await ctx.compute(answer_to_many, transactions, found)
+    validated = await ctx.compute(validate_transactions, ctx, transactions)
+    results = await together(Turns(ctx.broker.clock), partial(add_or_verify, ctx), validated)
+    return await ctx.compute(build_batched_response, transactions, results)
 
 
-def answer_to_many(
-    transactions: Iterable[AddPartitionsToTxnTransaction], found: Iterable[Codes]
+def build_batched_response(
+    transactions: Iterable[AddPartitionsToTxnTransaction], results: Iterable[Codes]
 ) -> AddPartitionsToTxnResponse:
     return AddPartitionsToTxnResponse(
         results_by_transaction=[
             AddPartitionsToTxnResult(
-                transactional_id=each.transactional_id, topic_results=rows(each.topics, codes)
+                transactional_id=each.transactional_id, topic_results=topic_results(each.topics, codes)
             )
-            for each, codes in zip(transactions, found, strict=True)
+            for each, codes in zip(transactions, results, strict=True)
         ]
     )
 
 
-Looked = tuple[AddPartitionsToTxnTransaction, list[TopicPartition], Codes]
-"""One of several transactions, its partitions, and their codes if that is all that comes of it."""
+ValidatedTransaction = tuple[AddPartitionsToTxnTransaction, list[TopicPartition], Codes]
+"""A transaction of a batched request, its partitions, and their errors if validation failed."""
 
 
-def looked_at(ctx: Context, transactions: Iterable[AddPartitionsToTxnTransaction]) -> list[Looked]:
-    found = []
+def validate_transactions(
+    ctx: Context, transactions: Iterable[AddPartitionsToTxnTransaction]
+) -> list[ValidatedTransaction]:
+    validated = []
     for each in transactions:
-        asked = pairs(each.topics)
-        found.append((each, asked, missing(ctx, asked, clients_own=False)))
-    return found
+        partitions = pairs(each.topics)
+        validated.append((each, partitions, partition_errors(ctx, partitions, from_client=False)))
+    return validated
 
 
-async def add(ctx: Context, transaction: Looked) -> Codes:
-    wanted, asked, codes = transaction
+async def add_or_verify(ctx: Context, transaction: ValidatedTransaction) -> Codes:
+    entry, partitions, codes = transaction
     if codes:
         return codes
-    producer = Producer(wanted.producer_id, wanted.producer_epoch)
-    if wanted.verify_only:
-        question = VerifyPartitions(wanted.transactional_id, producer, tuple(asked))
-        result = await submit(ctx, question.transactional_id, question)
+    producer = Producer(entry.producer_id, entry.producer_epoch)
+    if entry.verify_only:
+        verification = VerifyPartitions(entry.transactional_id, producer, tuple(partitions))
+        result = await submit(ctx, verification.transactional_id, verification)
         return (
-            dict.fromkeys(asked, result)
+            dict.fromkeys(partitions, result)
             if isinstance(result, ErrorCode)
-            else dict(zip(asked, result, strict=True))
+            else dict(zip(partitions, result, strict=True))
         )
-    command = AddPartitions(wanted.transactional_id, producer, frozenset(asked), NEWER_PROTOCOL)
-    return dict.fromkeys(asked, await submit(ctx, command.transactional_id, command))
+    command = AddPartitions(entry.transactional_id, producer, frozenset(partitions), TRANSACTION_V2)
+    return dict.fromkeys(partitions, await submit(ctx, command.transactional_id, command))
 
 
 async def submit(ctx: Context, transactional_id: str, command: AnsweredCommand[Result]) -> Result | ErrorCode:
@@ -138,11 +145,10 @@ async def submit(ctx: Context, transactional_id: str, command: AnsweredCommand[R
         return error.code
 
 
-def missing(ctx: Context, asked: list[TopicPartition], clients_own: bool) -> Codes:
-    """If a partition is not there, or is none that a client may write to, nothing is added or verified; empty if all are
-    fine."""
-    absent = unknown(ctx.broker.metadata.image, asked)
-    forbidden = {each for each in asked if clients_own and is_internal(each[0])}
+def partition_errors(ctx: Context, partitions: list[TopicPartition], from_client: bool) -> Codes:
+    """Return an error for every partition if any is unknown, or is internal and named by a client. Otherwise return {}."""
+    absent = unknown(ctx.broker.metadata.image, partitions)
+    forbidden = {each for each in partitions if from_client and is_internal(each[0])}
     if not absent and not forbidden:
         return {}
     return {
@@ -151,12 +157,12 @@ def missing(ctx: Context, asked: list[TopicPartition], clients_own: bool) -> Cod
         else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         if each in absent
         else ErrorCode.OPERATION_NOT_ATTEMPTED
-        for each in asked
+        for each in partitions
     }
 
 
-def rows(
-    topics: Iterable[AddPartitionsToTxnTopic], codes: Codes, version: int = MANY
+def topic_results(
+    topics: Iterable[AddPartitionsToTxnTopic], codes: Codes, version: int = FIRST_BATCHED
 ) -> list[AddPartitionsToTxnTopicResult]:
     return [
         AddPartitionsToTxnTopicResult(
@@ -174,6 +180,6 @@ def rows(
 
 
 def refuse(ctx: Context, request: AddPartitionsToTxnRequest, error: ApiError) -> AddPartitionsToTxnResponse:
-    if ctx.version >= MANY:
+    if ctx.version >= FIRST_BATCHED:
         return AddPartitionsToTxnResponse(error_code=error.code)
-    return answer(ctx.version, request, error.code)
+    return build_response(ctx.version, request, error.code)

@@ -1,6 +1,6 @@
-"""AllocateProducerIds (key 67): a broker asks the controller for a block of producer ids (KIP-730).
+"""AllocateProducerIds (key 67): a broker requests a block of producer IDs from the controller (KIP-730).
 
-Only brokers of Apache Kafka ask: ours take their blocks out of the same znode themselves.
+Only Apache Kafka brokers send this request. pykbroker brokers allocate their blocks directly from the same znode.
 """
 
 from __future__ import annotations
@@ -21,5 +21,5 @@ async def handle(ctx: Context, request: AllocateProducerIdsRequest) -> AllocateP
     try:
         start, end = await ctx.broker.producer_ids.allocate(request.broker_id)
     except ZkError as error:
-        raise ApiError(ErrorCode.NOT_CONTROLLER, f"the store gives no block now: {error}") from error
+        raise ApiError(ErrorCode.NOT_CONTROLLER, f"The metadata store is unavailable: {error}") from error
     return AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=end - start)

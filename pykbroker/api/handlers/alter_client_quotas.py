@@ -1,6 +1,7 @@
-"""AlterClientQuotas: sets and removes quotas of users, client ids and addresses (KIP-546); each entity stands for itself.
+"""AlterClientQuotas (key 49): set and remove the quotas of users, client IDs and IP addresses (KIP-546).
 
-Every broker may be asked. When it is answered, the quotas are in force on this one, and the others hear of them at once.
+Each entity has its own result. Any broker accepts the request. The quotas apply on that broker when it responds, and
+the other brokers are notified immediately.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from wire.messages.alter_client_quotas import (
 )
 
 
-class Wanted(NamedTuple):
-    """Changes of one entity. path: where its quotas stand, or why there is no such entity."""
+class QuotaAlteration(NamedTuple):
+    """The changes to one entity. `path` is its config path, or the error if the entity is invalid."""
 
     entity: Entity
     path: str | ApiError
@@ -33,57 +34,64 @@ class Wanted(NamedTuple):
 
 
 async def handle(ctx: Context, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse:
-    wanted = await ctx.compute(entities, request)
-    outcome = []
+    alterations = await ctx.compute(to_alterations, request)
+    errors = []
     turns = Turns(ctx.broker.clock)
-    for each in wanted:
+    for each in alterations:
         await turns.others()
-        outcome.append(await alter(ctx, each, request.validate_only))
-    return await ctx.compute(answer, wanted, outcome, ctx.broker.config.behavior.altered_entity_order)
+        errors.append(await alter(ctx, each, request.validate_only))
+    return await ctx.compute(
+        build_response, alterations, errors, ctx.broker.config.behavior.altered_entity_order
+    )
 
 
-def entities(request: AlterClientQuotasRequest) -> list[Wanted]:
-    """Each entity once. Of one that stands there twice nothing is changed, since nobody can tell what was meant."""
-    wanted = []
+def to_alterations(request: AlterClientQuotasRequest) -> list[QuotaAlteration]:
+    """Return one alteration per distinct entity. An entity that appears twice is ambiguous and gets an error."""
+    alterations = []
     for entry in request.entries:
         entity = {each.entity_type: each.entity_name for each in entry.entity}
         changes = [Change(each.key, None if each.remove else each.value) for each in entry.ops]
         try:
-            wanted.append(Wanted(entity, path_of(entity), changes))
+            alterations.append(QuotaAlteration(entity, path_of(entity), changes))
         except ApiError as error:
-            wanted.append(Wanted(entity, error, changes))
-    twice = repeated(each.path for each in wanted if isinstance(each.path, str))
-    if not twice:
-        return wanted
-    refusal = ApiError(ErrorCode.INVALID_REQUEST, "The request has this entity more than once.")
-    once = {each.path: each for each in wanted}
-    return [each._replace(path=refusal) if path in twice else each for path, each in once.items()]
+            alterations.append(QuotaAlteration(entity, error, changes))
+    duplicates = repeated(each.path for each in alterations if isinstance(each.path, str))
+    if not duplicates:
+        return alterations
+    duplicate_error = ApiError(ErrorCode.INVALID_REQUEST, "The entity appears more than once in the request.")
+    by_path = {each.path: each for each in alterations}
+    return [
+        each._replace(path=duplicate_error) if path in duplicates else each for path, each in by_path.items()
+    ]
 
 
-async def alter(ctx: Context, wanted: Wanted, validate_only: bool) -> ApiError | None:
-    """None when it is done, or could be if validate_only."""
-    if isinstance(wanted.path, ApiError):
-        return wanted.path
-    change = partial(changed, is_of_address=IP in wanted.entity, changes=wanted.changes)
+async def alter(ctx: Context, alteration: QuotaAlteration, validate_only: bool) -> ApiError | None:
+    """Apply or only validate one entity's changes, and return the error if there is one."""
+    if isinstance(alteration.path, ApiError):
+        return alteration.path
+    change = partial(changed, is_of_address=IP in alteration.entity, changes=alteration.changes)
     try:
         if validate_only:
-            change(ctx.broker.metadata.image.config(wanted.path))
+            change(ctx.broker.metadata.image.config(alteration.path))
         else:
-            await ctx.broker.controller.configs.change(wanted.path, change)
+            await ctx.broker.controller.configs.change(alteration.path, change)
     except ApiError as error:
         return error
     return None
 
 
-def answer(
-    wanted: Iterable[Wanted], outcome: Iterable[ApiError | None], order: Sequence[str] = ()
+def build_response(
+    alterations: Iterable[QuotaAlteration], errors: Iterable[ApiError | None], order: Sequence[str] = ()
 ) -> AlterClientQuotasResponse:
     return AlterClientQuotasResponse(
-        entries=[row(ordered(each.entity, order), error) for each, error in zip(wanted, outcome, strict=True)]
+        entries=[
+            entity_result(ordered(each.entity, order), error)
+            for each, error in zip(alterations, errors, strict=True)
+        ]
     )
 
 
-def row(entity: Iterable[tuple[str, str | None]], error: ApiError | None) -> ResponseEntryData:
+def entity_result(entity: Iterable[tuple[str, str | None]], error: ApiError | None) -> ResponseEntryData:
     return ResponseEntryData(
         error_code=0 if error is None else int(error.code),
         error_message=None if error is None else error.message or error.code.meaning,
@@ -92,6 +100,5 @@ def row(entity: Iterable[tuple[str, str | None]], error: ApiError | None) -> Res
 
 
 def refuse(_ctx: Context, request: AlterClientQuotasRequest, error: ApiError) -> AlterClientQuotasResponse:
-    """The answer to a request that failed as a whole."""
-    wanted = entities(request)
-    return answer(wanted, [error] * len(wanted))
+    alterations = to_alterations(request)
+    return build_response(alterations, [error] * len(alterations))

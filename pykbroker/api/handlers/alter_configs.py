@@ -1,6 +1,7 @@
-"""AlterConfigs: replaces all that is set on a resource (KIP-133); what the request leaves out goes back to its default.
+"""AlterConfigs (key 33): replace a resource's whole configuration (KIP-133). Omitted keys revert to their defaults.
 
-Deprecated for IncrementalAlterConfigs, and the reason is this: two clients that each set one key undo each other's change.
+It is deprecated in favour of IncrementalAlterConfigs, because two clients that each set one key undo each other's
+change.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ from wire.messages.alter_configs import (
 
 
 async def handle(ctx: Context, request: AlterConfigsRequest) -> AlterConfigsResponse:
-    rows = await alter(ctx, request, change, incremental=False, row=AlterConfigsResourceResponse)
+    rows = await alter(ctx, request, to_change, incremental=False, row=AlterConfigsResourceResponse)
     return AlterConfigsResponse(responses=rows)
 
 
-def change(config: AlterableConfig) -> ConfigChange:
+def to_change(config: AlterableConfig) -> ConfigChange:
     return ConfigChange(config.name, Operation.SET, config.value)
 
 
 def refuse(_ctx: Context, request: AlterConfigsRequest, error: ApiError) -> AlterConfigsResponse:
-    outcome = [error] * len(request.resources)
-    return AlterConfigsResponse(responses=results(AlterConfigsResourceResponse, request.resources, outcome))
+    errors = [error] * len(request.resources)
+    return AlterConfigsResponse(responses=results(AlterConfigsResourceResponse, request.resources, errors))

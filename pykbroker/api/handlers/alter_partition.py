@@ -1,7 +1,7 @@
-"""AlterPartition (key 56): the leader of a partition asks the controller for another ISR (KIP-497).
+"""AlterPartition (key 56): a partition's leader asks the controller to change the ISR (KIP-497).
 
-Served is what Kafka 3.9 sends, and what went before: v1 recovery state (KIP-704), v2 topic ids, v3 the epochs of the brokers
-in the ISR (KIP-903), where -1 is not looked at.
+Versions: v2 uses topic IDs, and has the leader recovery state of v1 (KIP-704). v3, which Kafka 3.9 sends, adds the
+broker epochs of the ISR members (KIP-903); an epoch of -1 is not checked.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from wire.messages.alter_partition import (
     ResponseTopicData,
 )
 
-WITH_EPOCHS = 3
+FIRST_WITH_BROKER_EPOCHS = 3
 
 
 async def handle(ctx: Context, request: AlterPartitionRequest) -> AlterPartitionResponse:
-    wanted = await ctx.compute(changes, ctx.version, request)
+    changes = await ctx.compute(to_isr_changes, ctx.version, request)
     leaders = ctx.broker.controller.leaders
-    results = await leaders.alter_isr(request.broker_id, request.broker_epoch, wanted)
-    return await ctx.compute(answer, request, results)
+    results = await leaders.alter_isr(request.broker_id, request.broker_epoch, changes)
+    return await ctx.compute(build_response, request, results)
 
 
-def changes(version: int, request: AlterPartitionRequest) -> dict[TopicIdPartition, IsrChange]:
+def to_isr_changes(version: int, request: AlterPartitionRequest) -> dict[TopicIdPartition, IsrChange]:
     return {
         (bytes(topic.topic_id), each.partition_index): IsrChange(
             each.leader_epoch,
             each.partition_epoch,
             tuple(state.broker_id for state in each.new_isr_with_epochs)
-            if version >= WITH_EPOCHS
+            if version >= FIRST_WITH_BROKER_EPOCHS
             else tuple(each.new_isr),
             {state.broker_id: state.broker_epoch for state in each.new_isr_with_epochs},
             each.leader_recovery_state,
@@ -46,7 +46,7 @@ def changes(version: int, request: AlterPartitionRequest) -> dict[TopicIdPartiti
     }
 
 
-def answer(
+def build_response(
     request: AlterPartitionRequest, results: Mapping[TopicIdPartition, PartitionImage | ErrorCode]
 ) -> AlterPartitionResponse:
     def row(topic_id: bytes, index: int) -> ResponsePartitionData:

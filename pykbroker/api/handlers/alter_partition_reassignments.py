@@ -1,7 +1,8 @@
-"""AlterPartitionReassignments (key 45): the controller moves partitions to other brokers, or calls that off (KIP-455).
+"""AlterPartitionReassignments (key 45): start or cancel partition reassignments on the controller (KIP-455).
 
-It is answered as soon as the move has begun; ListPartitionReassignments says whether it goes on. v1: whether the number of
-replicas may be another one (KIP-860).
+The response is sent once a reassignment has started, and ListPartitionReassignments shows its progress.
+
+Versions: v1 can forbid a change of the replication factor (KIP-860).
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from wire.messages.alter_partition_reassignments import (
 async def handle(
     ctx: Context, request: AlterPartitionReassignmentsRequest
 ) -> AlterPartitionReassignmentsResponse:
-    wanted = await ctx.compute(moves, request)
+    targets = await ctx.compute(target_replicas, request)
     may_resize = request.allow_replication_factor_change
-    outcome = await ctx.broker.controller.reassign(wanted, may_resize)
-    return await ctx.compute(answer, outcome, may_resize)
+    errors = await ctx.broker.controller.reassign(targets, may_resize)
+    return await ctx.compute(build_response, errors, may_resize)
 
 
-def moves(request: AlterPartitionReassignmentsRequest) -> dict[TopicPartition, Replicas | None]:
+def target_replicas(request: AlterPartitionReassignmentsRequest) -> dict[TopicPartition, Replicas | None]:
     return {
         (topic.name, each.partition_index): None if each.replicas is None else tuple(each.replicas)
         for topic in request.topics
@@ -38,8 +39,8 @@ def moves(request: AlterPartitionReassignmentsRequest) -> dict[TopicPartition, R
     }
 
 
-def answer(
-    outcome: Mapping[TopicPartition, ApiError | None], may_resize: bool
+def build_response(
+    errors: Mapping[TopicPartition, ApiError | None], may_resize: bool
 ) -> AlterPartitionReassignmentsResponse:
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=may_resize,
@@ -54,7 +55,7 @@ def answer(
                     for index, code, message in rows
                 ],
             )
-            for topic, rows in by_topic(outcome)
+            for topic, rows in by_topic(errors)
         ],
     )
 
@@ -62,8 +63,10 @@ def answer(
 def refuse(
     _ctx: Context, request: AlterPartitionReassignmentsRequest, error: ApiError
 ) -> AlterPartitionReassignmentsResponse:
-    """The whole request failed: each partition says so as well. The Java admin client looks for the cause there alone."""
-    response = answer(dict.fromkeys(moves(request), error), request.allow_replication_factor_change)
+    """Report the error for each partition too, because the Java admin client looks for the cause only there."""
+    response = build_response(
+        dict.fromkeys(target_replicas(request), error), request.allow_replication_factor_change
+    )
     response.error_code = error.code
     response.error_message = message_of(error)
     return response

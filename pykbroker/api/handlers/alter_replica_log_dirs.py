@@ -1,8 +1,9 @@
-"""AlterReplicaLogDirs (key 34): moves logs to other directories of this broker (KIP-113).
+"""AlterReplicaLogDirs (key 34): move replicas to other log directories of this broker (KIP-113).
 
-It is answered when the move is ordered; DescribeLogDirs says how far it is. A replica that is not on this broker yet answers
-REPLICA_NOT_AVAILABLE, and will be made in that directory. A broker that is stopped goes on after its next start. v2:
-flexible.
+The response is sent once the move is scheduled, and DescribeLogDirs shows its progress. A move resumes after a restart.
+A replica that is not on this broker yet gets REPLICA_NOT_AVAILABLE, and will be created in the requested directory.
+
+Versions: v2 is flexible.
 """
 
 from __future__ import annotations
@@ -22,29 +23,30 @@ from wire.messages.alter_replica_log_dirs import (
 )
 
 Rows = dict[str, list[AlterReplicaLogDirPartitionResult]]
-"""Of each topic."""
+"""The partition results by topic name."""
 
 
 def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> AtOnceOrLater[AlterReplicaLogDirsResponse]:
-    def order(topic: str, index: int, path: str) -> ErrorCode:
+    def start_move(topic: str, index: int, path: str) -> ErrorCode:
         try:
             ctx.broker.upkeep.moves.order(topic, index, path)
         except ApiError as error:
             return error.code
         return ErrorCode.NONE
 
-    return serve_steps(ctx, rows(request, order), answer)
+    return serve_steps(ctx, build_rows(request, start_move), build_response)
 
 
 def refuse(
     _ctx: Context, request: AlterReplicaLogDirsRequest, error: ApiError
 ) -> AlterReplicaLogDirsResponse:
-    """The whole request failed."""
-    return answer(take_at_once(rows(request, lambda _topic, _index, _path: error.code)))
+    return build_response(take_at_once(build_rows(request, lambda _topic, _index, _path: error.code)))
 
 
-def rows(request: AlterReplicaLogDirsRequest, code_of: Callable[[str, int, str], ErrorCode]) -> Steps[Rows]:
-    """One for each partition, with the code that `code_of(topic, index, path)` gives."""
+def build_rows(
+    request: AlterReplicaLogDirsRequest, code_of: Callable[[str, int, str], ErrorCode]
+) -> Steps[Rows]:
+    """Build a result for each partition, with the code that `code_of(topic, index, path)` returns."""
     topics: Rows = {}
     for directory in request.dirs:
         for topic in directory.topics:
@@ -56,9 +58,10 @@ def rows(request: AlterReplicaLogDirsRequest, code_of: Callable[[str, int, str],
     return topics
 
 
-def answer(topics: Rows) -> AlterReplicaLogDirsResponse:
+def build_response(topics: Rows) -> AlterReplicaLogDirsResponse:
     return AlterReplicaLogDirsResponse(
         results=[
-            AlterReplicaLogDirTopicResult(topic_name=name, partitions=found) for name, found in topics.items()
+            AlterReplicaLogDirTopicResult(topic_name=name, partitions=partitions)
+            for name, partitions in topics.items()
         ]
     )

@@ -1,4 +1,4 @@
-"""AlterShareGroupOffsets (key 91): have a share group without members go on elsewhere (KIP-932)."""
+"""AlterShareGroupOffsets (key 91): reset the start offsets of an empty share group (KIP-932)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from wire.messages.alter_share_group_offsets import (
 
 
 async def handle(ctx: Context, request: AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse:
-    """Raises: ApiError."""
     check_served(ctx)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
@@ -32,8 +31,8 @@ async def handle(ctx: Context, request: AlterShareGroupOffsetsRequest) -> AlterS
         return refuse(ctx, request, ApiError(errors))
     responses = []
     for topic in request.topics:
-        known = image.topics.get(topic.topic_name)
-        topic_id = bytes(16) if known is None else known.topic_id
+        topic_image = image.topics.get(topic.topic_name)
+        topic_id = bytes(16) if topic_image is None else topic_image.topic_id
         rows = []
         for each in topic.partitions:
             code = errors.get((topic_id, each.partition_index), ErrorCode.NONE)
@@ -57,7 +56,7 @@ async def handle(ctx: Context, request: AlterShareGroupOffsetsRequest) -> AlterS
 def refuse(
     _ctx: Context, request: AlterShareGroupOffsetsRequest, error: ApiError
 ) -> AlterShareGroupOffsetsResponse:
-    """Nothing of the request is served, because of its topics, or because of the group."""
+    """Report a topic authorization error for each partition, and any other error for the whole request."""
     code, message = error.code, error.message or error.code.meaning
     if code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return AlterShareGroupOffsetsResponse(error_code=code, error_message=message)

@@ -1,7 +1,7 @@
-"""AlterUserScramCredentials: sets and removes passwords for SCRAM (KIP-554); each user stands for himself.
+"""AlterUserScramCredentials (key 51): set and delete SCRAM credentials (KIP-554). Each user has its own result.
 
-The client sends the salted password, never the password. Every broker may be asked. When it is answered, this broker knows
-the change, and the others hear of it at once.
+The client sends the salted password, never the password itself. Any broker accepts the request. The change applies on
+that broker when it responds, and the other brokers are notified immediately.
 """
 
 from __future__ import annotations
@@ -35,50 +35,50 @@ from wire.messages.alter_user_scram_credentials import (
 if TYPE_CHECKING:
     Row = ScramCredentialDeletion | ScramCredentialUpsertion
 
-Wanted = dict[str, Sequence[ScramChange] | ApiError]
-"""User -> what changes, or why nothing does."""
+ChangesByUser = dict[str, Sequence[ScramChange] | ApiError]
+"""Each user's changes, or the error that rejects all of them."""
 
 
 async def handle(
     ctx: Context, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    wanted = await ctx.compute(changes_of_users, request, ctx.broker.config.behavior)
-    outcome = {}
+    by_user = await ctx.compute(group_by_user, request, ctx.broker.config.behavior)
+    errors = {}
     turns = Turns(ctx.broker.clock)
-    for user, changes in wanted.items():
+    for user, changes in by_user.items():
         await turns.others()
-        outcome[user] = changes if isinstance(changes, ApiError) else await alter(ctx, user, changes)
-    return answer(outcome)
+        errors[user] = changes if isinstance(changes, ApiError) else await alter(ctx, user, changes)
+    return build_response(errors)
 
 
-def changes_of_users(request: AlterUserScramCredentialsRequest, behavior: Behavior) -> Wanted:
-    """Of a user with something wrong, or with a mechanism that stands there twice, nothing is changed."""
+def group_by_user(request: AlterUserScramCredentialsRequest, behavior: Behavior) -> ChangesByUser:
+    """Group the changes by user. One invalid change or repeated mechanism rejects all of that user's changes."""
     rows: list[Row] = [*request.deletions, *request.upsertions]
-    twice = {user for user, _ in repeated((row.name, row.mechanism) for row in rows)}
+    duplicates = {user for user, _ in repeated((row.name, row.mechanism) for row in rows)}
     too_many = () if behavior.accepts_two_scram_mechanisms else repeated(row.name for row in rows)
-    wanted: dict[str, list[ScramChange] | ApiError] = {}
+    by_user: dict[str, list[ScramChange] | ApiError] = {}
     for row in rows:
         user = row.name
-        before = wanted.setdefault(user, [])
-        if isinstance(before, ApiError):
+        user_changes = by_user.setdefault(user, [])
+        if isinstance(user_changes, ApiError):
             continue
         try:
-            if user in twice:
-                message = "The request has a mechanism of this user more than once."
+            if user in duplicates:
+                message = "The request changes the same SCRAM mechanism of this user more than once."
                 raise ApiError(ErrorCode.DUPLICATE_RESOURCE, message)
             if user in too_many:
                 message = "A request can change only one mechanism of a user; send one request for each."
                 raise ApiError(ErrorCode.DUPLICATE_RESOURCE, message)
-            before.append(change_of(row, behavior))
+            user_changes.append(to_change(row, behavior))
         except ApiError as error:
-            wanted[user] = error
-    return dict(wanted)
+            by_user[user] = error
+    return dict(by_user)
 
 
-def change_of(row: Row, behavior: Behavior) -> ScramChange:
-    """Raises: ApiError."""
+def to_change(row: Row, behavior: Behavior) -> ScramChange:
+    """Validate a deletion or upsertion and convert it, or raise ApiError."""
     if not row.name:
-        raise unacceptable("A user has a name.")
+        raise unacceptable("The user name must not be empty.")
     if is_upsertion(row):
         return insertion(
             row.mechanism,
@@ -95,7 +95,7 @@ def is_upsertion(row: Row) -> TypeGuard[ScramCredentialUpsertion]:
 
 
 async def alter(ctx: Context, user: str, changes: Sequence[ScramChange]) -> ApiError | None:
-    """None when it is done."""
+    """Store a user's changes, and return the error if there is one."""
     try:
         await ctx.broker.controller.configs.change(
             USERS + sanitize(user), lambda stored: changed(stored, changes)
@@ -105,7 +105,7 @@ async def alter(ctx: Context, user: str, changes: Sequence[ScramChange]) -> ApiE
     return None
 
 
-def answer(outcome: dict[str, ApiError | None]) -> AlterUserScramCredentialsResponse:
+def build_response(errors: dict[str, ApiError | None]) -> AlterUserScramCredentialsResponse:
     return AlterUserScramCredentialsResponse(
         results=[
             AlterUserScramCredentialsResult(user=user, error_message=None)
@@ -113,7 +113,7 @@ def answer(outcome: dict[str, ApiError | None]) -> AlterUserScramCredentialsResp
             else AlterUserScramCredentialsResult(
                 user=user, error_code=int(error.code), error_message=error.message or error.code.meaning
             )
-            for user, error in outcome.items()
+            for user, error in errors.items()
         ]
     )
 
@@ -121,6 +121,5 @@ def answer(outcome: dict[str, ApiError | None]) -> AlterUserScramCredentialsResp
 def refuse(
     _ctx: Context, request: AlterUserScramCredentialsRequest, error: ApiError
 ) -> AlterUserScramCredentialsResponse:
-    """The answer to a request that failed as a whole."""
     rows: list[Row] = [*request.deletions, *request.upsertions]
-    return answer({row.name: error for row in rows})
+    return build_response({row.name: error for row in rows})

@@ -1,11 +1,14 @@
-"""ApiVersions: what this broker serves.
+"""ApiVersions (key 18): the API versions and features that this broker supports. It is every client's first request.
 
-Every client asks this first. v0: keys and ranges. v1: throttle time. v3 (KIP-511): flexible, but its response header stays
-version 0, because a client that asked with a version unknown to the broker must be able to read the answer; client software
-name and version, which must be words (KIP-511); features (KIP-584). v4: supported features may start at level 0 (KIP-1022);
-those of v3 that do are left out, for its clients cannot read them. v5: a client that has metadata says which broker it wants
-to reach, and learns that it came to another one, by an old address or through a proxy; it then begins again with its
-bootstrap addresses (KIP-1242).
+Versions:
+
+- v1 adds the throttle time.
+- v3 adds the client software's name and version (KIP-511), and features (KIP-584). It is flexible, but the response
+  header stays at version 0, so that a client can read the response even if the broker does not know its version.
+- v4 allows supported features with a minimum level of 0 (KIP-1022). v3 omits them, because its clients cannot read
+  them.
+- v5 lets the client name the cluster and broker that it expects (KIP-1242). If a stale address or a proxy has led it
+  elsewhere, it gets REBOOTSTRAP_REQUIRED and starts again from its bootstrap servers.
 """
 
 from __future__ import annotations
@@ -29,20 +32,20 @@ FIRST_WITH_FEATURES = 3
 FIRST_WITH_LEVEL_0 = 4
 ANY_NODE = -1
 
-LONGEST_NAME = 100  # of a client's software, as it is remembered
-TELEMETRY = 71, 72  # are announced where somebody wants metrics of clients, as in Kafka
+MAX_SOFTWARE_NAME_LENGTH = 100  # the client software's name and version are truncated to this
+TELEMETRY_APIS = 71, 72  # As in Kafka, these are advertised only if client telemetry is enabled.
 
-_rows: dict[bool, list[ApiVersion]] = {}  # with those, and without
+_cached_versions: dict[bool, list[ApiVersion]] = {}  # keyed by whether telemetry is enabled
 
 
 def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
-    """Raises nothing: an error has an answer without ranges, and the connection goes on."""
-    if error := refusal(ctx, request):
+    """Return the supported versions. An error response has no versions and leaves the connection open."""
+    if error := validate(ctx, request):
         return ApiVersionsResponse(error_code=error)
     response = ApiVersionsResponse(api_keys=advertised_to(ctx))
     if ctx.version >= FIRST_WITH_FEATURES:
         name, version = request.client_software_name, request.client_software_version
-        ctx.software = name[:LONGEST_NAME], version[:LONGEST_NAME]
+        ctx.software = name[:MAX_SOFTWARE_NAME_LENGTH], version[:MAX_SOFTWARE_NAME_LENGTH]
         add_features(ctx, response)
     return response
 
@@ -50,24 +53,24 @@ def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
 def advertised_to(ctx: Context) -> list[ApiVersion]:
     release, with_telemetry = ctx.broker.config.release, ctx.broker.telemetry is not None
     if release is None:
-        return announced(with_telemetry)
+        return own_versions(with_telemetry)
     from pykbroker.api.emulated_versions import advertised_versions
 
     return [
         ApiVersion(api_key=key, min_version=lowest, max_version=highest)
         for key, (lowest, highest) in advertised_versions(ctx.broker, release).items()
-        if with_telemetry or key not in TELEMETRY
+        if with_telemetry or key not in TELEMETRY_APIS
     ]
 
 
-def announced(with_telemetry: bool) -> list[ApiVersion]:
-    if with_telemetry not in _rows:
-        _rows[with_telemetry] = [
+def own_versions(with_telemetry: bool) -> list[ApiVersion]:
+    if with_telemetry not in _cached_versions:
+        _cached_versions[with_telemetry] = [
             ApiVersion(api_key=api.key, min_version=api.lowest, max_version=api.highest)
             for api in APIS
-            if with_telemetry or api.key not in TELEMETRY
+            if with_telemetry or api.key not in TELEMETRY_APIS
         ]
-    return _rows[with_telemetry]
+    return _cached_versions[with_telemetry]
 
 
 def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
@@ -96,10 +99,15 @@ def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
     ]
 
 
-def refusal(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:
-    """NONE, INVALID_REQUEST (a bad name of software, half a destination), REBOOTSTRAP_REQUIRED (another broker is meant)."""
+def validate(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:
+    """Return the request's error code, which is NONE for a valid request.
+
+    An invalid software name, or only one of cluster ID and node ID, is INVALID_REQUEST. A request that is meant for
+    another broker is REBOOTSTRAP_REQUIRED.
+    """
     if ctx.version >= 3 and not (
-        is_word(request.client_software_name) and is_word(request.client_software_version)
+        is_valid_software_name(request.client_software_name)
+        and is_valid_software_name(request.client_software_version)
     ):
         return ErrorCode.INVALID_REQUEST
     cluster_id, node_id = request.cluster_id, request.node_id
@@ -111,14 +119,14 @@ def refusal(ctx: Context, request: ApiVersionsRequest) -> ErrorCode:
     return ErrorCode.REBOOTSTRAP_REQUIRED
 
 
-def is_word(text: str) -> bool:
-    """A letter or digit, then letters, digits, '-', '.', and at the end no '-' or '.' (KIP-511)."""
+def is_valid_software_name(text: str) -> bool:
+    """Return whether the text has only ASCII letters and digits, with '-' and '.' allowed inside (KIP-511)."""
     inner = text.replace("-", "").replace(".", "")
     return bool(text) and text[0] not in "-." and text[-1] not in "-." and inner.isascii() and inner.isalnum()
 
 
 def unsupported(correlation_id: int) -> list[bytes]:
-    """The answer to a version above our range: version 0, error 35, one row, so that the client can ask again."""
+    """Return the frame for an unsupported version: a v0 response with UNSUPPORTED_VERSION and the range to retry with."""
     own = BY_KEY[API_VERSIONS]
     body = struct.pack(
         ">ihihhh", correlation_id, ErrorCode.UNSUPPORTED_VERSION, 1, own.key, own.lowest, own.highest

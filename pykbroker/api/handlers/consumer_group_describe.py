@@ -1,6 +1,6 @@
-"""ConsumerGroupDescribe (key 69): consumer groups with their members, what these have and are to have (KIP-848).
+"""ConsumerGroupDescribe (key 69): describe consumer groups, with each member's current and target assignment (KIP-848).
 
-v1: of each member whether it speaks the classic protocol (KIP-1099).
+Versions: v1 reports whether a member uses the classic protocol (KIP-1099).
 """
 
 from __future__ import annotations
@@ -27,44 +27,44 @@ from wire.messages.consumer_group_describe import (
     TopicPartitions,
 )
 
-CLASSIC, CONSUMER = 0, 1  # types of members
+CLASSIC, CONSUMER = 0, 1  # member types
 
 Names = Mapping[bytes, str]
 
 
 async def handle(ctx: Context, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse:
     check_consumer_protocol(ctx)
-    names, sees = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
-    row = partial(group, names, sees)
+    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
+    row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "consumer", DescribeConsumerGroup, DescribedGroup, row)
     return ConsumerGroupDescribeResponse(groups=rows)
 
 
-def group(
-    names: Names, sees: Sees, group_id: str, found: ConsumerGroupDescription, operations: int
+def group_row(
+    names: Names, can_describe: Sees, group_id: str, description: ConsumerGroupDescription, operations: int
 ) -> DescribedGroup:
-    """Raises: ApiError TOPIC_AUTHORIZATION_FAILED."""
-    check_topics(sees, topics_of(found, names))
+    """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all its topics."""
+    check_topics(can_describe, topics_of(description, names))
     return DescribedGroup(
         error_code=0,
         group_id=group_id,
-        group_state=found.state,
-        group_epoch=found.epoch,
-        assignment_epoch=found.target_epoch,
-        assignor_name=found.assignor,
-        members=[member(each, names) for each in found.members],
+        group_state=description.state,
+        group_epoch=description.epoch,
+        assignment_epoch=description.target_epoch,
+        assignor_name=description.assignor,
+        members=[member_row(each, names) for each in description.members],
         authorized_operations=operations,
     )
 
 
-def topics_of(found: ConsumerGroupDescription, names: Names) -> Iterator[str]:
-    for each in found.members:
+def topics_of(description: ConsumerGroupDescription, names: Names) -> Iterator[str]:
+    for each in description.members:
         yield from each.topics
         for partitions in (each.assigned, each.target):
             yield from (names[topic_id] for topic_id in partitions if topic_id in names)
 
 
-def member(each: DescribedConsumer, names: Names) -> Member:
+def member_row(each: DescribedConsumer, names: Names) -> Member:
     return Member(
         member_id=each.member_id,
         instance_id=each.instance_id,
@@ -74,14 +74,14 @@ def member(each: DescribedConsumer, names: Names) -> Member:
         client_host=each.client_host,
         subscribed_topic_names=each.topics,
         subscribed_topic_regex=each.pattern or None,
-        assignment=assignment(each.assigned, names),
-        target_assignment=assignment(each.target, names),
+        assignment=to_assignment(each.assigned, names),
+        target_assignment=to_assignment(each.target, names),
         member_type=CLASSIC if each.is_classic else CONSUMER,
     )
 
 
-def assignment(partitions: Mapping[bytes, Collection[int]], names: Names) -> Assignment:
-    """A topic that is gone has no name, and is left out."""
+def to_assignment(partitions: Mapping[bytes, Collection[int]], names: Names) -> Assignment:
+    """Convert an assignment, omitting deleted topics."""
     return Assignment(
         topic_partitions=[
             TopicPartitions(topic_id=topic_id, topic_name=names[topic_id], partitions=sorted(each))
@@ -94,7 +94,6 @@ def assignment(partitions: Mapping[bytes, Collection[int]], names: Names) -> Ass
 def refuse(
     _ctx: Context, request: ConsumerGroupDescribeRequest, error: ApiError
 ) -> ConsumerGroupDescribeResponse:
-    """The whole request failed."""
     return ConsumerGroupDescribeResponse(
         groups=[refused(DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

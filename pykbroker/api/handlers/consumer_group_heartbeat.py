@@ -1,6 +1,7 @@
-"""ConsumerGroupHeartbeat (key 68): a member of a consumer group joins, lives, gets its partitions and leaves (KIP-848).
+"""ConsumerGroupHeartbeat (key 68): join or leave a consumer group, stay in it, and receive an assignment (KIP-848).
 
-v1: the client chooses its member id (KIP-1082), and may subscribe by a regular expression, which the broker matches.
+Versions: in v1 the client generates its member ID (KIP-1082), and may subscribe with a regular expression that the
+broker evaluates.
 """
 
 from __future__ import annotations
@@ -25,51 +26,52 @@ from wire.messages.consumer_group_heartbeat import (
     TopicPartitions,
 )
 
-CLIENT_CHOOSES_ID = 1
-LONG_EXPRESSION = 200  # characters; more are read beside the loop
+FIRST_WITH_CLIENT_MEMBER_ID = 1
+MAX_INLINE_PATTERN_LENGTH = 200  # a longer expression is compiled in a worker thread
 
 
 def handle(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
 ) -> AtOnceOrLater[ConsumerGroupHeartbeatResponse]:
-    """Raises: ApiError."""
     check_consumer_protocol(ctx)
     check_counts(request.subscribed_topic_names)
     expression = request.subscribed_topic_regex
     if expression and expression not in ctx.broker.groups.patterns:
-        if len(expression) > LONG_EXPRESSION:
-            return read_first(ctx, request, expression)
+        if len(expression) > MAX_INLINE_PATTERN_LENGTH:
+            return compile_and_submit(ctx, request, expression)
         compile_pattern(ctx, expression)
-    return ask(ctx, request)
+    return submit(ctx, request)
 
 
 def compile_pattern(ctx: Context, expression: str) -> None:
-    """Raises: ApiError INVALID_REGULAR_EXPRESSION."""
+    """Compile and cache a subscription pattern, or raise INVALID_REGULAR_EXPRESSION."""
     try:
         ctx.broker.groups.patterns.compile(expression)
     except ValueError as error:
-        message = f"the regular expression {expression!r:.200} cannot be served: {error}"
+        message = f"The regular expression {expression!r:.200} is invalid or unsupported: {error}"
         raise ApiError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from error
 
 
-async def read_first(
+async def compile_and_submit(
     ctx: Context, request: ConsumerGroupHeartbeatRequest, expression: str
 ) -> ConsumerGroupHeartbeatResponse:
     await ctx.run_in_thread(compile_pattern, ctx, expression)
-    answer = ask(ctx, request)
-    return answer if isinstance(answer, ConsumerGroupHeartbeatResponse) else await answer
+    response = submit(ctx, request)
+    return response if isinstance(response, ConsumerGroupHeartbeatResponse) else await response
 
 
-def ask(
+def submit(
     ctx: Context, request: ConsumerGroupHeartbeatRequest
 ) -> AtOnceOrLater[ConsumerGroupHeartbeatResponse]:
-    needs_id = ctx.version < CLIENT_CHOOSES_ID and not request.member_id and not request.member_epoch
+    needs_id = (
+        ctx.version < FIRST_WITH_CLIENT_MEMBER_ID and not request.member_id and not request.member_epoch
+    )
     command = ConsumerHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,
         epoch=request.member_epoch,
         client_id=ctx.client_id or "",
-        client_host="/" + ctx.connection.peer_host,  # as Java prints an address
+        client_host="/" + ctx.connection.peer_host,  # Java's InetAddress format
         instance_id=request.instance_id,
         rack_id=request.rack_id,
         rebalance_timeout_ms=request.rebalance_timeout_ms,
@@ -80,21 +82,20 @@ def ask(
         fresh_id=format_uuid(random_uuid(ctx.broker.clock)) if needs_id else "",
         sees=ctx.allowed_topics(AclOperation.DESCRIBE),
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, answer, has_many_topics)
+    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
 
 
 def owned_partitions(rows: Sequence[TopicPartitions]) -> dict[bytes, frozenset[int]]:
-    """Raises: ApiError INVALID_REQUEST."""
+    """Convert the partitions that the member owns. Raise INVALID_REQUEST if there are too many."""
     check_counts(rows, sum(len(row.partitions) for row in rows))
     return {bytes(row.topic_id): frozenset(row.partitions) for row in rows}
 
 
-def answer(result: PartitionsResult) -> ConsumerGroupHeartbeatResponse:
+def build_response(result: PartitionsResult) -> ConsumerGroupHeartbeatResponse:
     return heartbeat_response(ConsumerGroupHeartbeatResponse, Assignment, TopicPartitions, result)
 
 
 def refuse(
     _ctx: Context, _request: ConsumerGroupHeartbeatRequest, error: ApiError
 ) -> ConsumerGroupHeartbeatResponse:
-    """The whole request failed."""
-    return answer(PartitionsResult(error.code, error.message or error.code.meaning))
+    return build_response(PartitionsResult(error.code, error.message or error.code.meaning))

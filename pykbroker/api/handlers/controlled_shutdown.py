@@ -1,6 +1,8 @@
-"""ControlledShutdown (key 7): a broker is about to stop; the controller moves away what it leads.
+"""ControlledShutdown (key 7): a stopping broker asks the controller to move its partition leaderships to other brokers.
 
-The answer names what it still leads, because nobody else is in sync. v3: flexible.
+The response lists the partitions that it still leads because no other replica is in sync. Only v3 is supported.
+
+Kafka counterpart: KafkaController.controlledShutdown.
 """
 
 from __future__ import annotations

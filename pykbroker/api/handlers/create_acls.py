@@ -1,6 +1,10 @@
-"""CreateAcls (key 30): grant or deny rights (KIP-140). v1 adds prefixed patterns (KIP-290), v3 ACLs of users (KIP-373).
+"""CreateAcls (key 30): create ACLs that allow or deny operations (KIP-140).
 
-Each row stands for itself, but for those that only a filter may have (ANY, MATCH): they fail the request as a whole.
+Each ACL has its own result, but a value that is valid only in filters (ANY, MATCH) fails the whole request.
+
+Versions: v1 adds prefixed patterns (KIP-290), and v3 the USER resource type (KIP-373).
+
+Kafka counterpart: AclApis.
 """
 
 from __future__ import annotations
@@ -27,31 +31,30 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.create_acls import AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse
 
-KINDS = frozenset(map(int, Kind))
+RESOURCE_TYPES = frozenset(map(int, Kind))
 
 
 async def handle(ctx: Context, request: CreateAclsRequest) -> CreateAclsResponse:
-    """Raises: ApiError SECURITY_DISABLED, INVALID_REQUEST."""
-    await ctx.compute(check_all_known, request.creations)
+    await ctx.compute(check_all_enums, request.creations)
     authorizer = authorizer_of(ctx)
-    refusals = await ctx.compute(refusals_of, request.creations)
-    wanted = [
+    errors = await ctx.compute(validate_all, request.creations)
+    bindings = [
         (
             Pattern(row.resource_type, row.resource_name, row.resource_pattern_type),
             Entry(row.principal, row.host, row.operation, row.permission_type),
         )
-        for row, refusal in zip(request.creations, refusals, strict=True)
-        if refusal is None
+        for row, error in zip(request.creations, errors, strict=True)
+        if error is None
     ]
-    outcome = iter(await authorizer.create(wanted))
-    return response(refusal or next(outcome) for refusal in refusals)
+    creation_errors = iter(await authorizer.create(bindings))
+    return build_response(error or next(creation_errors) for error in errors)
 
 
 def refuse(_ctx: Context, request: CreateAclsRequest, error: ApiError) -> CreateAclsResponse:
-    return response(error for _ in request.creations)
+    return build_response(error for _ in request.creations)
 
 
-def response(errors: Iterable[ApiError | None]) -> CreateAclsResponse:
+def build_response(errors: Iterable[ApiError | None]) -> CreateAclsResponse:
     return CreateAclsResponse(
         results=[
             AclCreationResult(error_message=None)
@@ -64,46 +67,53 @@ def response(errors: Iterable[ApiError | None]) -> CreateAclsResponse:
     )
 
 
-def check_all_known(rows: Sequence[AclCreation]) -> None:
-    """Raises: Disconnect."""
+def check_all_enums(rows: Sequence[AclCreation]) -> None:
+    """Disconnect the client if any ACL has an UNKNOWN enum value."""
     for row in rows:
         check_known(row.resource_type, row.resource_pattern_type, row.operation, row.permission_type)
 
 
-def refusals_of(rows: Sequence[AclCreation]) -> list[ApiError | None]:
-    """Why a row is no ACL; None: it is one. Raises: ApiError INVALID_REQUEST."""
+def validate_all(rows: Sequence[AclCreation]) -> list[ApiError | None]:
+    """Return each ACL's validation error, or None if it is valid. Raise INVALID_REQUEST for a filter-only value."""
     for row in rows:
         if ANY in (row.resource_type, row.resource_pattern_type, row.operation, row.permission_type):
-            raise ApiError(ErrorCode.INVALID_REQUEST, "ANY is for filters; an ACL says what it is about")
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST,
+                "ANY is valid only in filters. An ACL needs a specific resource type, pattern type, operation and"
+                " permission type.",
+            )
         if row.resource_pattern_type == MATCH:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "MATCH is for filters; an ACL is literal or prefixed")
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST,
+                "MATCH is valid only in filters. The pattern type of an ACL must be LITERAL or PREFIXED.",
+            )
     return [
         None if reason is None else ApiError(ErrorCode.INVALID_REQUEST, reason) for reason in map(fault, rows)
     ]
 
 
 def fault(row: AclCreation) -> str | None:
-    """What is wrong with it."""
-    if row.resource_type not in KINDS:
-        return f"{row.resource_type} is no type of resources"
+    """Return why the ACL is invalid, or None if it is valid."""
+    if row.resource_type not in RESOURCE_TYPES:
+        return f"Unknown resource type {row.resource_type}."
     if row.resource_type == Kind.CLUSTER and row.resource_name != CLUSTER_NAME:
         return f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
     if not row.resource_name:
         return "Resource name should not be empty"
     if row.resource_pattern_type not in (LITERAL, PREFIXED):
-        return f"{row.resource_pattern_type} is no type of patterns"
+        return f"Unknown pattern type {row.resource_pattern_type}; expected LITERAL or PREFIXED."
     if row.operation not in OPERATIONS:
-        return f"{row.operation} is no operation"
+        return f"Unknown operation {row.operation}."
     if row.permission_type not in (ALLOW, DENY):
-        return f"{row.permission_type} is neither ALLOW nor DENY"
+        return f"Unknown permission type {row.permission_type}; expected ALLOW or DENY."
     if ":" not in row.principal:
-        return f"{row.principal!r} is no principal; expected is TYPE:NAME, such as User:alice"
-    return fault_of_host(row.host)
+        return f"Invalid principal {row.principal!r}; expected TYPE:NAME, such as User:alice."
+    return invalid_host_reason(row.host)
 
 
-def fault_of_host(host: str) -> str | None:
+def invalid_host_reason(host: str) -> str | None:
     if not host:
-        return "An ACL names a host, a network or * for all"
+        return "The host must not be empty; expected an IP address, a network, or * for all hosts."
     if "/" in host:
         try:
             network_of(host)

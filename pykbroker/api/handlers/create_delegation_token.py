@@ -1,4 +1,7 @@
-"""CreateDelegationToken: a short-lived login that a user makes for his jobs (KIP-48). v3: for somebody else (KIP-373)."""
+"""CreateDelegationToken (key 38): create a short-lived credential that a user can give to its jobs (KIP-48).
+
+Versions: v3 can create a token for another owner (KIP-373).
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ async def handle(ctx: Context, request: CreateDelegationTokenRequest) -> CreateD
 
 
 def owner_of(ctx: Context, request: CreateDelegationTokenRequest) -> Principal:
-    """Whoever asks, if the request names nobody."""
+    """Return the owner that the request names, which defaults to the requester."""
     if request.owner_principal_name:
         return Principal(request.owner_principal_type or "", request.owner_principal_name)
     return ctx.connection.principal

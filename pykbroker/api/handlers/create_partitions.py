@@ -1,9 +1,9 @@
-"""CreatePartitions: gives topics more partitions (KIP-195); each topic stands for itself.
+"""CreatePartitions (key 37): increase the partition count of topics (KIP-195). Each topic has its own result.
 
-`count` is how many there shall be in all. As with CreateTopics, an answered partition is there, and timeout_ms needs no
-thought.
+`count` is the new total. As in CreateTopics, the partitions exist when the response is sent, so `timeout_ms` is
+ignored.
 
-Versions: 3+ THROTTLING_QUOTA_EXCEEDED (KIP-599).
+Versions: v3 adds THROTTLING_QUOTA_EXCEEDED (KIP-599).
 """
 
 from __future__ import annotations
@@ -23,39 +23,38 @@ from wire.messages.create_partitions import (
     CreatePartitionsTopicResult,
 )
 
-FIRST_TO_KNOW_QUOTAS = 3
+FIRST_WITH_STRICT_QUOTA = 3
 
 
 async def handle(ctx: Context, request: CreatePartitionsRequest) -> CreatePartitionsResponse:
-    twice, wanted = await ctx.compute(_sort, request)
-    outcome = await ctx.broker.controller.topics.create_partitions(
-        wanted, request.validate_only, ctx.changes_topics(FIRST_TO_KNOW_QUOTAS)
+    duplicates, requested = await ctx.compute(_split_duplicates, request)
+    outcomes = await ctx.broker.controller.topics.create_partitions(
+        requested, request.validate_only, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
     )
-    return await ctx.compute(_answer, twice, wanted, outcome)
+    return await ctx.compute(_build_response, duplicates, requested, outcomes)
 
 
-def _sort(request: CreatePartitionsRequest) -> tuple[Iterable[str], list[NewPartitions]]:
-    """Names that stand there twice, and the other topics."""
-    twice = repeated(topic.name for topic in request.topics)
-    return twice, [_new_partitions(topic) for topic in request.topics if topic.name not in twice]
+def _split_duplicates(request: CreatePartitionsRequest) -> tuple[Iterable[str], list[NewPartitions]]:
+    """Return the duplicated topic names, and the requests for all other topics."""
+    duplicates = repeated(topic.name for topic in request.topics)
+    return duplicates, [_new_partitions(topic) for topic in request.topics if topic.name not in duplicates]
 
 
-def _answer(
-    twice: Iterable[str], wanted: Iterable[NewPartitions], outcome: Iterable[TopicImage | ApiError]
+def _build_response(
+    duplicates: Iterable[str], requested: Iterable[NewPartitions], outcomes: Iterable[TopicImage | ApiError]
 ) -> CreatePartitionsResponse:
     results = [
         _result(topic.name, result if isinstance(result, ApiError) else None)
-        for topic, result in zip(wanted, outcome, strict=True)
+        for topic, result in zip(requested, outcomes, strict=True)
     ]
-    duplicate = ApiError(
-        ErrorCode.INVALID_REQUEST, "Duplicate topic name: name each topic once in a request."
+    duplicate_error = ApiError(
+        ErrorCode.INVALID_REQUEST, "Duplicate topic name: a request may list each topic only once."
     )
-    results.extend(_result(name, duplicate) for name in twice)
+    results.extend(_result(name, duplicate_error) for name in duplicates)
     return CreatePartitionsResponse(results=results)
 
 
 def refuse(ctx: Context, request: CreatePartitionsRequest, error: ApiError) -> CreatePartitionsResponse:
-    """The answer to a request that failed as a whole."""
     names = dict.fromkeys(topic.name for topic in request.topics)
     return CreatePartitionsResponse(results=[_result(name, error) for name in names])
 

@@ -1,10 +1,13 @@
-"""CreateTopics: makes topics; each stands for itself. When it is answered, they are there and can be written to.
+"""CreateTopics (key 19): create topics. Each topic has its own result.
 
-`timeout_ms` needs no thought: Kafka waits that long for its brokers to hear of the topics, and here they have heard.
+The topics accept writes when the response is sent. `timeout_ms` is ignored: Kafka waits that long for its brokers to
+learn of the topics, and here they already have.
 
-Versions: 1+ validate_only and messages. 4+ -1 for the broker's defaults (KIP-464; taken from older ones too, as Kafka does).
-5+ the answer describes the topic: partitions, replicas, settings (KIP-525). 6+ THROTTLING_QUOTA_EXCEEDED
-(KIP-599). 7+ its id (KIP-516).
+Versions: v1 adds validate_only and error messages. v4 allows -1 for the broker's defaults (KIP-464), which is accepted
+in older versions too, as in Kafka. v5 returns the partition count, replication factor and configs (KIP-525). v6 adds
+THROTTLING_QUOTA_EXCEEDED (KIP-599). v7 returns the topic ID (KIP-516).
+
+Kafka counterpart: ZkAdminManager.createTopics.
 """
 
 from __future__ import annotations
@@ -26,48 +29,47 @@ from wire.messages.create_topics import (
     CreateTopicsResponse,
 )
 
-FIRST_TO_KNOW_QUOTAS = 6
+FIRST_WITH_STRICT_QUOTA = 6
 
 
 async def handle(ctx: Context, request: CreateTopicsRequest) -> CreateTopicsResponse:
-    twice, wanted = await ctx.compute(_sort, request)
-    made = await ctx.broker.controller.topics.create(
-        wanted, request.validate_only, ctx.changes_topics(FIRST_TO_KNOW_QUOTAS)
+    duplicates, requested = await ctx.compute(_split_duplicates, request)
+    outcomes = await ctx.broker.controller.topics.create(
+        requested, request.validate_only, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
     )
-    return await ctx.compute(_answer, ctx, request, twice, wanted, made)
+    return await ctx.compute(_build_response, ctx, request, duplicates, requested, outcomes)
 
 
-def _sort(request: CreateTopicsRequest) -> tuple[Iterable[str], list[NewTopic]]:
-    """Names that stand there twice, and the other topics."""
-    twice = repeated(topic.name for topic in request.topics)
-    return twice, [_new_topic(topic) for topic in request.topics if topic.name not in twice]
+def _split_duplicates(request: CreateTopicsRequest) -> tuple[Iterable[str], list[NewTopic]]:
+    """Return the duplicated topic names, and the requests for all other topics."""
+    duplicates = repeated(topic.name for topic in request.topics)
+    return duplicates, [_new_topic(topic) for topic in request.topics if topic.name not in duplicates]
 
 
-def _answer(
+def _build_response(
     ctx: Context,
     request: CreateTopicsRequest,
-    twice: Iterable[str],
-    wanted: Iterable[NewTopic],
-    made: Iterable[TopicImage | ApiError],
+    duplicates: Iterable[str],
+    requested: Iterable[NewTopic],
+    outcomes: Iterable[TopicImage | ApiError],
 ) -> CreateTopicsResponse:
-    described: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]] = {}
+    config_cache: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]] = {}
     results = []
-    for topic, result in zip(wanted, made, strict=True):
+    for topic, result in zip(requested, outcomes, strict=True):
         if isinstance(result, TopicImage):
-            results.append(_created(ctx, result, request.validate_only, described))
+            results.append(_success_row(ctx, result, request.validate_only, config_cache))
         else:
-            results.append(_refused(topic.name, result))
-    duplicate = ApiError(
-        ErrorCode.INVALID_REQUEST, "Duplicate topic name: name each topic once in a request."
+            results.append(_error_row(topic.name, result))
+    duplicate_error = ApiError(
+        ErrorCode.INVALID_REQUEST, "Duplicate topic name: a request may list each topic only once."
     )
-    results.extend(_refused(name, duplicate) for name in twice)
+    results.extend(_error_row(name, duplicate_error) for name in duplicates)
     return CreateTopicsResponse(topics=results)
 
 
 def refuse(ctx: Context, request: CreateTopicsRequest, error: ApiError) -> CreateTopicsResponse:
-    """The answer to a request that failed as a whole."""
     names = dict.fromkeys(topic.name for topic in request.topics)
-    return CreateTopicsResponse(topics=[_refused(name, error) for name in names])
+    return CreateTopicsResponse(topics=[_error_row(name, error) for name in names])
 
 
 def _new_topic(topic: CreatableTopic) -> NewTopic:
@@ -80,28 +82,28 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
     )
 
 
-def _created(
+def _success_row(
     ctx: Context,
     topic: TopicImage,
-    only_validated: bool,
-    described: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]],
+    validate_only: bool,
+    config_cache: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]],
 ) -> CreatableTopicResult:
-    """described: settings built for this answer already, by what is set on the topic; most topics share them."""
+    """Build a created topic's result. `config_cache` has the config lists built so far, since most topics share one."""
     result = CreatableTopicResult(name=topic.name, error_message=None)
     if ctx.version < 5:
         return result
-    if not only_validated:  # otherwise nothing has that id
+    if not validate_only:  # a topic that was only validated has no ID
         result.topic_id = topic.topic_id
     result.num_partitions = len(topic.partitions)
     result.replication_factor = len(topic.partitions[0].replicas)
     overrides = tuple(sorted(topic.config.items()))
-    if overrides not in described:
-        described[overrides] = _settings(ctx, topic)
-    result.configs = described[overrides]
+    if overrides not in config_cache:
+        config_cache[overrides] = _config_rows(ctx, topic)
+    result.configs = config_cache[overrides]
     return result
 
 
-def _settings(ctx: Context, topic: TopicImage) -> list[CreatableTopicConfigs]:
+def _config_rows(ctx: Context, topic: TopicImage) -> list[CreatableTopicConfigs]:
     as_given = {} if ctx.broker.config.behavior.normalizes_created_configs else topic.config
     return [
         CreatableTopicConfigs(
@@ -115,7 +117,7 @@ def _settings(ctx: Context, topic: TopicImage) -> list[CreatableTopicConfigs]:
     ]
 
 
-def _refused(name: str, error: ApiError) -> CreatableTopicResult:
+def _error_row(name: str, error: ApiError) -> CreatableTopicResult:
     return CreatableTopicResult(
         name=name, error_code=int(error.code), error_message=error.message or error.code.meaning
     )

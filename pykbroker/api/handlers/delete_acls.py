@@ -1,4 +1,7 @@
-"""DeleteAcls (key 31): remove the ACLs that filters find, and tell which they were (KIP-140). v0 as DescribeAcls."""
+"""DeleteAcls (key 31): delete the ACLs that match filters, and return them (KIP-140).
+
+Versions: v0 matches only literal patterns (KIP-290).
+"""
 
 from __future__ import annotations
 
@@ -15,18 +18,19 @@ from wire.messages.delete_acls import (
 
 
 async def handle(ctx: Context, request: DeleteAclsRequest) -> DeleteAclsResponse:
-    """Raises: ApiError SECURITY_DISABLED."""
-    wanted = [filter_of(each) for each in request.filters]
+    filters = [filter_of(each) for each in request.filters]
     authorizer = authorizer_of(ctx)
     if len(authorizer.acls) > MANY:
-        concerned = await ctx.run_in_thread(authorizer.concerned, wanted)
+        candidates = await ctx.run_in_thread(authorizer.concerned, filters)
     else:
-        concerned = authorizer.concerned(wanted)
-    deleted = await authorizer.delete(wanted, concerned)
+        candidates = authorizer.concerned(filters)
+    deleted = await authorizer.delete(filters, candidates)
     return DeleteAclsResponse(
         filter_results=[
-            DeleteAclsFilterResult(error_message=None, matching_acls=[deletion(*each) for each in found])
-            for found in deleted
+            DeleteAclsFilterResult(
+                error_message=None, matching_acls=[matching_acl_row(*each) for each in matches]
+            )
+            for matches in deleted
         ]
     )
 
@@ -40,7 +44,7 @@ def refuse(_ctx: Context, request: DeleteAclsRequest, error: ApiError) -> Delete
     )
 
 
-def deletion(pattern: Pattern, entry: Entry, error: ApiError | None) -> DeleteAclsMatchingAcl:
+def matching_acl_row(pattern: Pattern, entry: Entry, error: ApiError | None) -> DeleteAclsMatchingAcl:
     return DeleteAclsMatchingAcl(
         error_code=0 if error is None else int(error.code),
         error_message=None if error is None else error.message,

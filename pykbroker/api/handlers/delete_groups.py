@@ -1,6 +1,7 @@
-"""DeleteGroups (key 42, KIP-229): groups without members, with all that they have committed. v2: flexible.
+"""DeleteGroups (key 42): delete empty groups and their committed offsets (KIP-229).
 
-v3 has a message beside GROUP_DELETION_FAILED (KIP-1331), which is an answer of streams groups alone.
+Versions: v2 is flexible. v3 adds an error message for GROUP_DELETION_FAILED (KIP-1331), which applies only to streams
+groups.
 """
 
 from __future__ import annotations
@@ -32,5 +33,4 @@ def result(group_id: str, error: ErrorCode) -> DeletableGroupResult:
 
 
 def refuse(_ctx: Context, request: DeleteGroupsRequest, error: ApiError) -> DeleteGroupsResponse:
-    """The whole request failed."""
     return DeleteGroupsResponse(results=[result(group_id, error.code) for group_id in request.groups_names])

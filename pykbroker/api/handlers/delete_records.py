@@ -1,7 +1,12 @@
-"""DeleteRecords: let partitions start later. offset: the first to keep, -1 for the high watermark.
+"""DeleteRecords (key 21): advance the log start offset of partitions (KIP-107).
 
-The records are gone from view at once; whole segments below the new start leave the disk. The answer comes when all replicas
-that live have followed, timeout_ms at most: then it is REQUEST_TIMED_OUT. Versions: 2 flexible.
+`offset` is the first offset to keep, or -1 for the high watermark. The records become invisible at once, and the
+segments below the new start are deleted. The response waits until all live replicas have followed, or fails with
+REQUEST_TIMED_OUT after `timeout_ms`.
+
+Versions: v2 is flexible.
+
+Kafka counterpart: ReplicaManager.deleteRecords and DelayedDeleteRecords.
 """
 
 from __future__ import annotations
@@ -27,70 +32,77 @@ from wire.messages.delete_records import (
     DeleteRecordsTopicResult,
 )
 
-Followed = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
-"""Rows whose partitions have followers, and from where on these are to begin."""
+PendingDeletions = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
+"""The result, the partition and the new log start offset of each partition that must wait for followers."""
 
 
 def handle(ctx: Context, request: DeleteRecordsRequest) -> AtOnceOrLater[DeleteRecordsResponse]:
-    followed: Followed = []
+    pending: PendingDeletions = []
     response = serve_rows(
-        ctx, request.topics, lambda topic: topic.partitions, partial(delete, ctx, followed), answer
+        ctx,
+        request.topics,
+        lambda topic: topic.partitions,
+        partial(delete_on_leader, ctx, pending),
+        build_response,
     )
-    return wait(ctx, request, response, followed) if followed or ctx.is_long else response
+    return wait_for_followers(ctx, request, response, pending) if pending or ctx.is_long else response
 
 
-async def wait(
+async def wait_for_followers(
     ctx: Context,
     request: DeleteRecordsRequest,
-    answer: AtOnceOrLater[DeleteRecordsResponse],
-    followed: Followed,
+    local_response: AtOnceOrLater[DeleteRecordsResponse],
+    pending: PendingDeletions,
 ) -> DeleteRecordsResponse:
-    """Until the followers have deleted the same."""
-    response = await settled(answer)
+    """Wait until the followers have deleted the same records, and fill in the low watermarks."""
+    response = await settled(local_response)
     with trio.move_on_after(max(request.timeout_ms, 0) / 1000):
-        while followed:
-            row, partition, offset = followed[-1]
+        while pending:
+            row, partition, offset = pending[-1]
             try:
                 row.low_watermark = await wait_low_watermark(
                     partition, offset, lambda: ctx.broker.metadata.image.brokers
                 )
             except FAILURES as error:
                 row.low_watermark, row.error_code = -1, int(code_of(error))
-            followed.pop()
-    for row, _, _ in followed:
+            pending.pop()
+    for row, _, _ in pending:
         row.low_watermark, row.error_code = -1, int(ErrorCode.REQUEST_TIMED_OUT)
     return response
 
 
-def answer(rows: Rows[DeleteRecordsTopic, DeleteRecordsPartitionResult]) -> DeleteRecordsResponse:
-    topics = [DeleteRecordsTopicResult(name=topic.name, partitions=found) for topic, found in rows]
+def build_response(rows: Rows[DeleteRecordsTopic, DeleteRecordsPartitionResult]) -> DeleteRecordsResponse:
+    topics = [DeleteRecordsTopicResult(name=topic.name, partitions=partitions) for topic, partitions in rows]
     return DeleteRecordsResponse(topics=topics)
 
 
-def delete(
-    ctx: Context, followed: Followed, topic: DeleteRecordsTopic, asked: DeleteRecordsPartition
+def delete_on_leader(
+    ctx: Context, pending: PendingDeletions, topic: DeleteRecordsTopic, requested: DeleteRecordsPartition
 ) -> DeleteRecordsPartitionResult:
-    """The row of one partition: its low watermark, -1 with an error."""
+    """Delete one partition's records on the leader, and return its result."""
     try:
-        partition = ctx.broker.replicas.partition(topic.name, asked.partition_index)
+        partition = ctx.broker.replicas.partition(topic.name, requested.partition_index)
         if is_internal(topic.name):
-            raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"{topic.name} is internal")
-        offset = delete_records(partition, asked.offset)
+            raise ApiError(
+                ErrorCode.INVALID_TOPIC_EXCEPTION,
+                f"Cannot delete records of the internal topic {topic.name}.",
+            )
+        offset = delete_records(partition, requested.offset)
     except FAILURES as error:
-        return refused(error, topic, asked)
-    row = DeleteRecordsPartitionResult(partition_index=asked.partition_index, low_watermark=offset)
+        return error_row(error, topic, requested)
+    row = DeleteRecordsPartitionResult(partition_index=requested.partition_index, low_watermark=offset)
     if partition.followers is not None:
-        followed.append((row, partition, offset))
+        pending.append((row, partition, offset))
     return row
 
 
-def refused(
-    error: ApiError | OSError, _topic: DeleteRecordsTopic, asked: DeleteRecordsPartition
+def error_row(
+    error: ApiError | OSError, _topic: DeleteRecordsTopic, requested: DeleteRecordsPartition
 ) -> DeleteRecordsPartitionResult:
     return DeleteRecordsPartitionResult(
-        partition_index=asked.partition_index, low_watermark=-1, error_code=code_of(error)
+        partition_index=requested.partition_index, low_watermark=-1, error_code=code_of(error)
     )
 
 
 def refuse(_ctx: Context, request: DeleteRecordsRequest, error: ApiError) -> DeleteRecordsResponse:
-    return answer(refused_rows(request.topics, lambda topic: topic.partitions, refused, error))
+    return build_response(refused_rows(request.topics, lambda topic: topic.partitions, error_row, error))

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets (key 92): a share group without members forgets topics (KIP-932)."""
+"""DeleteShareGroupOffsets (key 92): delete an empty share group's offsets for some topics (KIP-932)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from wire.messages.delete_share_group_offsets import (
 
 
 async def handle(ctx: Context, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
-    """Raises: ApiError."""
     check_served(ctx)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
@@ -47,7 +46,7 @@ async def handle(ctx: Context, request: DeleteShareGroupOffsetsRequest) -> Delet
 def refuse(
     _ctx: Context, request: DeleteShareGroupOffsetsRequest, error: ApiError
 ) -> DeleteShareGroupOffsetsResponse:
-    """Nothing of the request is served, because of its topics, or because of the group."""
+    """Report a topic authorization error for each topic, and any other error for the whole request."""
     code, message = error.code, error.message or error.code.meaning
     if code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return DeleteShareGroupOffsetsResponse(error_code=code, error_message=message)

@@ -1,4 +1,4 @@
-"""DeleteShareGroupState (key 86): a share group has no more to do with partitions (KIP-932)."""
+"""DeleteShareGroupState (key 86): delete the share coordinator's state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,22 +18,21 @@ from wire.messages.delete_share_group_state import (
 
 
 async def handle(ctx: Context, request: DeleteShareGroupStateRequest) -> DeleteShareGroupStateResponse:
-    rows = await ask_each(ctx, request, command, row, ErrorCode, DeleteStateResult)
+    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, DeleteStateResult)
     return DeleteShareGroupStateResponse(results=rows)
 
 
-def command(key: ShareKey, _asked: PartitionData) -> DropState:
+def to_command(key: ShareKey, _partition: PartitionData) -> DropState:
     return DropState(key)
 
 
-def row(index: int, code: ErrorCode) -> PartitionResult:
+def partition_result(index: int, code: ErrorCode) -> PartitionResult:
     return PartitionResult(partition=index, **outcome(code))
 
 
 def refuse(
     _ctx: Context, request: DeleteShareGroupStateRequest, error: ApiError
 ) -> DeleteShareGroupStateResponse:
-    """The whole request failed."""
     return DeleteShareGroupStateResponse(
         results=all_refused(request, PartitionResult, DeleteStateResult, error)
     )

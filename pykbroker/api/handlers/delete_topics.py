@@ -1,9 +1,9 @@
-"""DeleteTopics: removes topics with their records and settings, by name or by id; each stands for itself.
+"""DeleteTopics (key 20): delete topics with their records and configs. Each topic has its own result.
 
-The brokers' own topics can be deleted like any other, as in Kafka; they are made anew when they are needed.
+As in Kafka, internal topics can be deleted too. They are recreated when needed.
 
-Versions: 3+ TOPIC_DELETION_DISABLED, before that INVALID_REQUEST. 5+ messages, THROTTLING_QUOTA_EXCEEDED
-(KIP-599). 6+ by id too (KIP-516).
+Versions: v3 returns TOPIC_DELETION_DISABLED instead of INVALID_REQUEST. v5 adds error messages and
+THROTTLING_QUOTA_EXCEEDED (KIP-599). v6 accepts topic IDs (KIP-516).
 """
 
 from __future__ import annotations
@@ -19,105 +19,106 @@ from wire.errors import ErrorCode
 from wire.messages.delete_topics import DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse
 
 ZERO_ID = bytes(16)
-Wanted = tuple[str | None, bytes]  # name, id
+TopicRef = tuple[str | None, bytes]  # name, topic ID
 
 
-class Refusal(NamedTuple):
-    """shown: name and id in the answer."""
+class Rejection(NamedTuple):
+    """A rejected topic: the name and ID to report, and the error."""
 
-    shown: Wanted
+    topic: TopicRef
     error: ApiError
 
 
-FIRST_TO_KNOW_QUOTAS = 5
+FIRST_WITH_STRICT_QUOTA = 5
 
 
 async def handle(ctx: Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse:
     if not ctx.broker.config.boolean("delete.topic.enable"):
         return await ctx.compute(refuse, ctx, request, _disabled(ctx.version))
     image: ClusterImage = ctx.broker.metadata.image
-    refused, names, ids = await ctx.compute(_sort, image, request)
-    outcome = await ctx.broker.controller.topics.delete(names, ids, ctx.changes_topics(FIRST_TO_KNOW_QUOTAS))
-    return await ctx.compute(_answer, ctx, image, refused, names, ids, outcome)
+    rejected, names, ids = await ctx.compute(_resolve, image, request)
+    errors = await ctx.broker.controller.topics.delete(
+        names, ids, ctx.changes_topics(FIRST_WITH_STRICT_QUOTA)
+    )
+    return await ctx.compute(_build_response, ctx, image, rejected, names, ids, errors)
 
 
-def _answer(
+def _build_response(
     ctx: Context,
     image: ClusterImage,
-    refused: dict[Wanted, Refusal],
+    rejected: dict[TopicRef, Rejection],
     names: Iterable[str],
     ids: Container[str],
-    outcome: Iterable[ApiError | None],
+    errors: Iterable[ApiError | None],
 ) -> DeleteTopicsResponse:
-    results = [_result(*refusal) for refusal in dict.fromkeys(refused.values())]
-    for name, error in zip(names, outcome, strict=True):
+    results = [_result(*rejection) for rejection in dict.fromkeys(rejected.values())]
+    for name, error in zip(names, errors, strict=True):
         reports_id = name in ids or ctx.broker.config.behavior.reports_id_of_deleted_topic
         topic = image.topics.get(name) if reports_id else None
         if name in ids and error is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            error = _unknown_id()  # somebody else was faster
+            error = _unknown_id()  # another request deleted it first
         results.append(_result((name, ZERO_ID if topic is None else topic.topic_id), error))
     return DeleteTopicsResponse(responses=results)
 
 
-def _sort(
+def _resolve(
     image: ClusterImage, request: DeleteTopicsRequest
-) -> tuple[dict[Wanted, Refusal], list[str], dict[str, bytes]]:
-    """What is refused, the names of the topics that are to go, and the ids of those that were asked for by id."""
-    wanted = _wanted(request)
-    refused = _check(image, wanted)
+) -> tuple[dict[TopicRef, Rejection], list[str], dict[str, bytes]]:
+    """Return the rejected topics, the names of those to delete, and the IDs of those that were requested by ID."""
+    requested = _requested_topics(request)
+    rejected = _validate(image, requested)
     names: dict[str, None] = {}
     ids: dict[str, bytes] = {}
-    for each in distinct(wanted):
-        if each not in refused:
+    for each in distinct(requested):
+        if each not in rejected:
             name, topic_id = each
             if name is None:
                 name = image.topic_names[topic_id]
                 ids[name] = topic_id
             names[name] = None
-    return refused, list(names), ids
+    return rejected, list(names), ids
 
 
 def refuse(ctx: Context, request: DeleteTopicsRequest, error: ApiError) -> DeleteTopicsResponse:
-    """The answer to a request that failed as a whole."""
-    return _all_refused(_wanted(request), error)
+    return _fail_all(_requested_topics(request), error)
 
 
-def _wanted(request: DeleteTopicsRequest) -> list[Wanted]:
+def _requested_topics(request: DeleteTopicsRequest) -> list[TopicRef]:
     return [(name, ZERO_ID) for name in request.topic_names] + [
         (each.name, each.topic_id) for each in request.topics
     ]
 
 
-def _check(image: ClusterImage, wanted: list[Wanted]) -> dict[Wanted, Refusal]:
-    """Those that cannot be deleted as they are asked for; one asked for by name and by id is answered once."""
-    refused: dict[Wanted, Refusal] = {}
-    asked_by: dict[str, Wanted] = {}
-    twice = repeated(wanted)
-    for each in distinct(wanted):
+def _validate(image: ClusterImage, requested: list[TopicRef]) -> dict[TopicRef, Rejection]:
+    """Return the invalid topic references. A topic that is requested both by name and by ID gets a single result."""
+    rejected: dict[TopicRef, Rejection] = {}
+    ref_by_name: dict[str, TopicRef] = {}
+    duplicates = repeated(requested)
+    for each in distinct(requested):
         name, topic_id = each
-        known = image.topic_names.get(topic_id) if name is None else name
+        resolved_name = image.topic_names.get(topic_id) if name is None else name
         if name is None and topic_id == ZERO_ID:
             error = _invalid("Neither topic name nor id were specified.")
         elif name is not None and topic_id != ZERO_ID:
             error = _invalid("You may not specify both topic name and topic id.")
-        elif known is None:
+        elif resolved_name is None:
             error = _unknown_id()
-        elif known in asked_by:
-            before = asked_by[known]
+        elif resolved_name in ref_by_name:
+            earlier = ref_by_name[resolved_name]
             error = _invalid("The provided topic name maps to an ID that was already supplied.")
-            refused[each] = refused[before] = Refusal((known, max(topic_id, before[1])), error)
+            rejected[each] = rejected[earlier] = Rejection((resolved_name, max(topic_id, earlier[1])), error)
             continue
         else:
-            asked_by[known] = each
-            if each not in twice:
+            ref_by_name[resolved_name] = each
+            if each not in duplicates:
                 continue
             error = _invalid(f"Duplicate topic {'name' if name is not None else 'id'}.")
-        refused[each] = Refusal(each, error)
-    return refused
+        rejected[each] = Rejection(each, error)
+    return rejected
 
 
 def _unknown_id() -> ApiError:
-    return ApiError(ErrorCode.UNKNOWN_TOPIC_ID, "There is no topic with this id.")
+    return ApiError(ErrorCode.UNKNOWN_TOPIC_ID, "No topic with this ID exists.")
 
 
 def _invalid(message: str) -> ApiError:
@@ -129,12 +130,12 @@ def _disabled(version: int) -> ApiError:
     return ApiError(code, "Topic deletion is disabled: start the broker with delete.topic.enable=true.")
 
 
-def _all_refused(wanted: list[Wanted], error: ApiError) -> DeleteTopicsResponse:
-    return DeleteTopicsResponse(responses=[_result(each, error) for each in distinct(wanted)])
+def _fail_all(requested: list[TopicRef], error: ApiError) -> DeleteTopicsResponse:
+    return DeleteTopicsResponse(responses=[_result(each, error) for each in distinct(requested)])
 
 
-def _result(wanted: Wanted, error: ApiError | None) -> DeletableTopicResult:
-    result = DeletableTopicResult(name=wanted[0], topic_id=wanted[1])
+def _result(topic: TopicRef, error: ApiError | None) -> DeletableTopicResult:
+    result = DeletableTopicResult(name=topic[0], topic_id=topic[1])
     if error is not None:
         result.error_code = int(error.code)
         result.error_message = error.message or error.code.meaning

@@ -1,4 +1,7 @@
-"""DescribeAcls (key 29): the ACLs that a filter finds (KIP-140). v0 knows literal patterns alone (KIP-290)."""
+"""DescribeAcls (key 29): list the ACLs that match a filter (KIP-140).
+
+Versions: v0 matches only literal patterns (KIP-290).
+"""
 
 from __future__ import annotations
 
@@ -15,15 +18,14 @@ from wire.messages.describe_acls import (
 
 
 def handle(ctx: Context, request: DescribeAclsRequest) -> AtOnceOrLater[DescribeAclsResponse]:
-    """Raises: ApiError SECURITY_DISABLED."""
-    wanted = filter_of(request)
+    acl_filter = filter_of(request)
     authorizer = authorizer_of(ctx)
     if len(authorizer.acls) > MANY:
-        return ctx.run_in_thread(described, authorizer, wanted)
-    return described(authorizer, wanted)
+        return ctx.run_in_thread(build_response, authorizer, acl_filter)
+    return build_response(authorizer, acl_filter)
 
 
-def described(authorizer: Authorizer, wanted: Filter) -> DescribeAclsResponse:
+def build_response(authorizer: Authorizer, acl_filter: Filter) -> DescribeAclsResponse:
     return DescribeAclsResponse(
         error_message=None,
         resources=[
@@ -41,6 +43,6 @@ def described(authorizer: Authorizer, wanted: Filter) -> DescribeAclsResponse:
                     for each in entries
                 ],
             )
-            for pattern, entries in authorizer.find(wanted)
+            for pattern, entries in authorizer.find(acl_filter)
         ],
     )

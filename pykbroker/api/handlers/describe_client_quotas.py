@@ -1,4 +1,4 @@
-"""DescribeClientQuotas: the quotas of the users, client ids and addresses that match a filter (KIP-546)."""
+"""DescribeClientQuotas (key 48): list the quotas of the users, client IDs and IP addresses that match a filter (KIP-546)."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from wire.messages.describe_client_quotas import (
     ValueData,
 )
 
-FEW = 100  # entities that are looked through at once; more of them beside the loop
+MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
 
 
 def handle(ctx: Context, request: DescribeClientQuotasRequest) -> AtOnceOrLater[DescribeClientQuotasResponse]:
     configs, behavior = ctx.broker.metadata.image.configs, ctx.broker.config.behavior
-    if ctx.is_long or len(configs) > FEW:
+    if ctx.is_long or len(configs) > MAX_INLINE_ENTITIES:
         return ctx.run_in_thread(describe, configs, request, behavior)
     return describe(configs, request, behavior)
 
@@ -30,7 +30,6 @@ def handle(ctx: Context, request: DescribeClientQuotasRequest) -> AtOnceOrLater[
 def describe(
     configs: Mapping[str, Mapping[str, str]], request: DescribeClientQuotasRequest, behavior: Behavior
 ) -> DescribeClientQuotasResponse:
-    """Raises: ApiError."""
     components = [Component(each.entity_type, each.match_type, each.match) for each in request.components]
     check_filter(components)
     entries = [
@@ -51,7 +50,7 @@ def describe(
 def refuse(
     _ctx: Context, _request: DescribeClientQuotasRequest, error: ApiError
 ) -> DescribeClientQuotasResponse:
-    """With null for the entries, which says that nobody has looked."""
+    """Report the error with null entries, since an empty list would mean that nothing matched."""
     return DescribeClientQuotasResponse(
         error_code=int(error.code), error_message=error.message or error.code.meaning, entries=None
     )

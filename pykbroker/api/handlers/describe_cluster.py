@@ -1,8 +1,9 @@
-"""DescribeCluster: the brokers, the controller and the cluster's id (KIP-700).
+"""DescribeCluster (key 60): return the cluster ID, the controller and the brokers (KIP-700).
 
-Every registered broker is alive and none is fenced: a registration goes with its broker's session.
+No broker is ever reported as fenced, because a registration disappears with its broker's session.
 
-Versions: 1+ endpoint_type: this is an endpoint of brokers, not of controllers (KIP-919). 2+ fenced brokers (KIP-1073).
+Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). v2 can include fenced brokers
+(KIP-1073).
 """
 
 from __future__ import annotations
@@ -48,12 +49,12 @@ def _wrong_endpoint(version: int, endpoint_type: int) -> ApiError:
     if endpoint_type == CONTROLLERS:
         code, message = (
             ErrorCode.MISMATCHED_ENDPOINT_TYPE,
-            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER. Ask for type"
-            " 1: there is no controller of its own here.",
+            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER."
+            " This cluster has no separate controller endpoint; use endpoint type 1 (BROKER).",
         )
     else:
         code, message = (
             ErrorCode.UNSUPPORTED_ENDPOINT_TYPE,
-            f"Unsupported endpoint type {endpoint_type}; ask for type 1, brokers.",
+            f"Unsupported endpoint type {endpoint_type}; use endpoint type 1 (BROKER).",
         )
     return ApiError(ErrorCode.INVALID_REQUEST if version == 0 else code, message)

@@ -1,10 +1,12 @@
-"""DescribeConfigs: the settings of topics (2), this broker (4), its loggers (8), client metrics (16) and
-groups (32); each stands for itself.
+"""DescribeConfigs (key 32): describe the configs of topics, this broker, its loggers, client metrics and groups.
 
-A broker is described by itself alone; an empty name asks for what is set for all brokers. No keys, or null, asks for all.
-A group need not exist to be described, as in Kafka: the answer says what it would have.
+Each resource has its own result. A broker describes only itself, and an empty broker name selects the cluster-wide
+defaults. A null or empty key list selects all keys. As in Kafka, a group need not exist to be described.
 
-Versions: 0 says only whether a value is the default. 1+ source and synonyms (KIP-226). 3+ types and documentation (KIP-569).
+Versions: v0 reports only whether a value is the default. v1 adds its source and synonyms (KIP-226). v3 adds types and
+documentation (KIP-569).
+
+Kafka counterpart: ConfigHelper.
 """
 
 from __future__ import annotations
@@ -33,11 +35,11 @@ if TYPE_CHECKING:
     from pykbroker.config.described import Described
 
 DYNAMIC_BROKER_LOGGER = 6  # ConfigSource
-DEFAULT = 5
+DEFAULT_CONFIG = 5
 
 
 def handle(ctx: Context, request: DescribeConfigsRequest) -> AtOnceOrLater[DescribeConfigsResponse]:
-    """All settings of a broker take milliseconds: one resource is described at once, more are beside the loop."""
+    """Describe a single resource inline and several in a worker thread, because a broker's configs take milliseconds."""
     if len(request.resources) > 1 or ctx.is_long:
         return ctx.run_in_thread(describe, ctx, request)
     return describe(ctx, request)
@@ -45,11 +47,11 @@ def handle(ctx: Context, request: DescribeConfigsRequest) -> AtOnceOrLater[Descr
 
 def describe(ctx: Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse:
     results = []
-    for resource in mentions(request.resources, what):
+    for resource in mentions(request.resources, resource_key):
         try:
-            configs = _describe(ctx, resource, request)
+            configs = _describe_resource(ctx, resource, request)
         except ApiError as error:
-            results.append(_refused(resource, error))
+            results.append(_error_row(resource, error))
         else:
             results.append(
                 DescribeConfigsResult(
@@ -62,17 +64,16 @@ def describe(ctx: Context, request: DescribeConfigsRequest) -> DescribeConfigsRe
     return DescribeConfigsResponse(results=results)
 
 
-def what(resource: DescribeConfigsResource) -> Hashable:
-    """What makes two resources of a request the same."""
+def resource_key(resource: DescribeConfigsResource) -> Hashable:
+    """Return the key by which duplicate resources are detected."""
     return resource.resource_type, resource.resource_name, tuple(resource.configuration_keys or ())
 
 
 def refuse(ctx: Context, request: DescribeConfigsRequest, error: ApiError) -> DescribeConfigsResponse:
-    """The answer to a request that failed as a whole."""
-    return DescribeConfigsResponse(results=[_refused(resource, error) for resource in request.resources])
+    return DescribeConfigsResponse(results=[_error_row(resource, error) for resource in request.resources])
 
 
-def _refused(resource: DescribeConfigsResource, error: ApiError) -> DescribeConfigsResult:
+def _error_row(resource: DescribeConfigsResource, error: ApiError) -> DescribeConfigsResult:
     return DescribeConfigsResult(
         error_code=int(error.code),
         error_message=error.message or error.code.meaning,
@@ -81,33 +82,33 @@ def _refused(resource: DescribeConfigsResource, error: ApiError) -> DescribeConf
     )
 
 
-def _describe(
+def _describe_resource(
     ctx: Context, resource: DescribeConfigsResource, request: DescribeConfigsRequest
 ) -> list[DescribeConfigsResourceResult]:
-    """Raises: INVALID_REQUEST, INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION."""
+    """Return one resource's configs, or raise INVALID_REQUEST, INVALID_TOPIC_EXCEPTION or UNKNOWN_TOPIC_OR_PARTITION."""
     kind, name, keys = resource.resource_type, resource.resource_name, resource.configuration_keys
     check_resource_type(kind, ctx.broker.config)
     if kind == Resource.TOPIC:
-        rows = _topic(ctx, name, keys)
+        rows = _topic_configs(ctx, name, keys)
     elif kind == Resource.BROKER:
-        rows = _broker(ctx, name, keys)
+        rows = _broker_configs(ctx, name, keys)
     elif kind == Resource.GROUP:
-        rows = _group(ctx, name, keys)
+        rows = _group_configs(ctx, name, keys)
     elif kind == Resource.CLIENT_METRICS:
-        rows = _client_metrics(ctx, name, keys)
+        rows = _client_metrics_configs(ctx, name, keys)
     elif kind == Resource.BROKER_LOGGER:
-        return _loggers(ctx, name, keys)
+        return _logger_rows(ctx, name, keys)
     else:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            f"Unsupported resource type {kind}; described are 2 topics, 4 brokers, 8 broker loggers, 16 client metrics,"
-            " 32 groups.",
+            f"Unsupported resource type {kind}; expected TOPIC (2), BROKER (4), BROKER_LOGGER (8), CLIENT_METRICS (16)"
+            " or GROUP (32).",
         )
     with_is_default = ctx.broker.config.behavior.reports_is_default
-    return [_row(each, request, with_is_default) for each in rows]
+    return [_config_row(each, request, with_is_default) for each in rows]
 
 
-def _topic(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _topic_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
     invalid = invalid_topic_name(name)
     if invalid is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
@@ -117,14 +118,14 @@ def _topic(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Desc
     return describe_topic(ctx.broker.config, topic.config, keys)
 
 
-def _broker(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _broker_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
     if not name:
         return ctx.broker.config.describe_default(keys)
     check_broker_name(name, ctx.broker.id)
     return ctx.broker.config.describe(keys)
 
 
-def _group(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _group_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
     from pykbroker.config.group import describe_group
 
     if not name:
@@ -133,7 +134,7 @@ def _group(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Desc
     return describe_group(ctx.broker.config, overrides, keys)
 
 
-def _client_metrics(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
+def _client_metrics_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[Described]:
     from pykbroker.config.client_metrics import describe_client_metrics
 
     if not name:
@@ -141,30 +142,30 @@ def _client_metrics(ctx: Context, name: str, keys: Sequence[str] | None) -> Iter
     return describe_client_metrics(ctx.broker.metadata.image.config(f"client-metrics/{sanitize(name)}"), keys)
 
 
-def _loggers(ctx: Context, name: str, keys: Sequence[str] | None) -> list[DescribeConfigsResourceResult]:
+def _logger_rows(ctx: Context, name: str, keys: Sequence[str] | None) -> list[DescribeConfigsResourceResult]:
     from pykbroker.server.cluster.broker_loggers import levels
 
     if not name:
         raise ApiError(ErrorCode.INVALID_REQUEST, "Broker id must not be empty")
     check_broker_name(name, ctx.broker.id)
-    wanted = distinct(keys or ())
+    requested = distinct(keys or ())
     return [
         DescribeConfigsResourceResult(
             name=logger, value=level, config_source=DYNAMIC_BROKER_LOGGER, documentation=None
         )
         for logger, level in levels().items()
-        if not wanted or logger in wanted
+        if not requested or logger in requested
     ]
 
 
-def _row(
+def _config_row(
     row: Described, request: DescribeConfigsRequest, with_is_default: bool
 ) -> DescribeConfigsResourceResult:
     result = DescribeConfigsResourceResult(
         name=row.name,
         value=row.value,
         read_only=row.read_only,
-        is_default=with_is_default and row.source == DEFAULT,
+        is_default=with_is_default and row.source == DEFAULT_CONFIG,
         config_source=int(row.source),
         is_sensitive=row.sensitive,
         config_type=row.type_code,

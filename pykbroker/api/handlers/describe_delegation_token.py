@@ -1,6 +1,7 @@
-"""DescribeDelegationToken: the tokens of some owners, or all, with their secrets (KIP-48).
+"""DescribeDelegationToken (key 41): list the tokens of some or all owners, including their HMACs (KIP-48).
 
-Owner, requester and renewers of a token see it; others need a right to it, or to the tokens of its owner (KIP-373).
+A token is visible to its owner, requester and renewers. Other principals need DESCRIBE on the token, or DESCRIBE_TOKENS
+on its owner (KIP-373).
 """
 
 from __future__ import annotations
@@ -21,35 +22,35 @@ from wire.messages.describe_delegation_token import (
     DescribeDelegationTokenResponse,
 )
 
-FEW = 100  # tokens that are looked through at once; more of them beside the loop
+MAX_INLINE_TOKENS = 100  # more are searched in a worker thread
 
 
 def handle(
     ctx: Context, request: DescribeDelegationTokenRequest
 ) -> AtOnceOrLater[DescribeDelegationTokenResponse]:
     check_may_ask(ctx)
-    tokens = tokens_of(ctx)
-    known = list(tokens)
-    if ctx.is_long or len(known) > FEW:
-        return ctx.run_in_thread(describe, ctx, tokens, known, request)
-    return describe(ctx, tokens, known, request)
+    manager = tokens_of(ctx)
+    tokens = list(manager)
+    if ctx.is_long or len(tokens) > MAX_INLINE_TOKENS:
+        return ctx.run_in_thread(describe, ctx, manager, tokens, request)
+    return describe(ctx, manager, tokens, request)
 
 
 def describe(
-    ctx: Context, tokens: DelegationTokens, known: Iterable[Token], request: DescribeDelegationTokenRequest
+    ctx: Context, manager: DelegationTokens, tokens: Iterable[Token], request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse:
     owners = None
     if request.owners is not None:
         owners = {Principal(each.principal_type, each.principal_name) for each in request.owners}
     rows = [
-        row(token, tokens.secret(token))
-        for token in known
-        if (owners is None or not owners.isdisjoint(token.people)) and sees(ctx, token)
+        token_row(token, manager.secret(token))
+        for token in tokens
+        if (owners is None or not owners.isdisjoint(token.people)) and is_visible(ctx, token)
     ]
     return DescribeDelegationTokenResponse(tokens=rows)
 
 
-def sees(ctx: Context, token: Token) -> bool:
+def is_visible(ctx: Context, token: Token) -> bool:
     return (
         ctx.connection.principal in token.people
         or ctx.allows(AclOperation.DESCRIBE, Kind.DELEGATION_TOKEN, token.id)
@@ -57,7 +58,7 @@ def sees(ctx: Context, token: Token) -> bool:
     )
 
 
-def row(token: Token, secret: bytes) -> DescribedDelegationToken:
+def token_row(token: Token, secret: bytes) -> DescribedDelegationToken:
     return DescribedDelegationToken(
         principal_type=token.owner.kind,
         principal_name=token.owner.name,

@@ -1,7 +1,8 @@
-"""DescribeGroups (key 15): groups with their members.
+"""DescribeGroups (key 15): describe groups and their members.
 
-A group that nobody knows is shown as Dead, without an error; from v6 on with GROUP_ID_NOT_FOUND (KIP-1043).
-v3: authorized operations on request. v4: instance ids. v5: flexible. v6: error message.
+An unknown group is reported as Dead: without an error up to v5, and with GROUP_ID_NOT_FOUND from v6 on (KIP-1043).
+
+Versions: v3 adds authorized operations, v4 instance IDs, and v6 error messages. v5 is flexible.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from wire.messages.describe_groups import (
     DescribeGroupsResponse,
 )
 
-UNKNOWN_IS_AN_ERROR = 6
+FIRST_WITH_NOT_FOUND = 6
 
 
 async def handle(ctx: Context, request: DescribeGroupsRequest) -> DescribeGroupsResponse:
@@ -32,24 +33,24 @@ async def handle(ctx: Context, request: DescribeGroupsRequest) -> DescribeGroups
     for group_id in await ctx.compute(list, mentions(request.groups)):
         await turns.others()
         try:
-            found = await ctx.broker.groups.submit(group_id, DescribeGroup(group_id))
+            description = await ctx.broker.groups.submit(group_id, DescribeGroup(group_id))
         except ApiError as error:
-            described.append(refused(version, group_id, error))
+            described.append(error_row(version, group_id, error))
             continue
-        if found is None:
-            described.append(unknown(version, group_id, operations))
+        if description is None:
+            described.append(unknown_group_row(version, group_id, operations))
         else:
-            described.append(group(found, operations))
+            described.append(group_row(description, operations))
     return DescribeGroupsResponse(groups=described)
 
 
-def group(found: GroupDescription, operations: int) -> DescribedGroup:
+def group_row(description: GroupDescription, operations: int) -> DescribedGroup:
     return DescribedGroup(
         error_code=0,
-        group_id=found.group_id,
-        group_state=found.state,
-        protocol_type=found.protocol_type,
-        protocol_data=found.protocol_name,
+        group_id=description.group_id,
+        group_state=description.state,
+        protocol_type=description.protocol_type,
+        protocol_data=description.protocol_name,
         members=[
             DescribedGroupMember(
                 member_id=member.member_id,
@@ -59,15 +60,15 @@ def group(found: GroupDescription, operations: int) -> DescribedGroup:
                 member_metadata=member.metadata,
                 member_assignment=member.assignment,
             )
-            for member in found.members
+            for member in description.members
         ],
         authorized_operations=operations,
     )
 
 
-def unknown(version: int, group_id: str, operations: int) -> DescribedGroup:
+def unknown_group_row(version: int, group_id: str, operations: int) -> DescribedGroup:
     state = ClassicGroupState.DEAD.value
-    if version < UNKNOWN_IS_AN_ERROR:
+    if version < FIRST_WITH_NOT_FOUND:
         return DescribedGroup(group_id=group_id, group_state=state, authorized_operations=operations)
     return DescribedGroup(
         error_code=ErrorCode.GROUP_ID_NOT_FOUND,
@@ -77,17 +78,16 @@ def unknown(version: int, group_id: str, operations: int) -> DescribedGroup:
     )
 
 
-def refused(version: int, group_id: str, error: ApiError) -> DescribedGroup:
+def error_row(version: int, group_id: str, error: ApiError) -> DescribedGroup:
     message = error.message or error.code.meaning
     return DescribedGroup(
         error_code=error.code,
-        error_message=message if version >= UNKNOWN_IS_AN_ERROR else None,
+        error_message=message if version >= FIRST_WITH_NOT_FOUND else None,
         group_id=group_id,
     )
 
 
 def refuse(ctx: Context, request: DescribeGroupsRequest, error: ApiError) -> DescribeGroupsResponse:
-    """The whole request failed."""
     return DescribeGroupsResponse(
-        groups=[refused(ctx.version, group_id, error) for group_id in request.groups]
+        groups=[error_row(ctx.version, group_id, error) for group_id in request.groups]
     )

@@ -1,8 +1,11 @@
-"""DescribeLogDirs (key 35): what stands in each log directory of this broker, in bytes (KIP-113).
+"""DescribeLogDirs (key 35): report the size of each replica in this broker's log directories (KIP-113).
 
-A log that is on its way to another directory stands in both, in the new one as a future one with the offsets that are still
-missing. v3: a code for all. v4: the volume's size and what is left of it (KIP-827). v5: whether the directory takes new
-partitions (KIP-1066).
+A replica that is moving appears in both directories, in the destination as a future replica with its offset lag.
+
+Versions: v3 adds a top-level error code. v4 adds the volume's total and usable bytes (KIP-827). v5 reports whether a
+directory is cordoned (KIP-1066).
+
+Kafka counterpart: ReplicaManager.describeLogDirs.
 """
 
 from __future__ import annotations
@@ -23,30 +26,35 @@ from wire.messages.describe_log_dirs import (
     DescribeLogDirsTopic,
 )
 
-CODE_FOR_ALL = 3
+FIRST_WITH_TOP_LEVEL_ERROR = 3
 
 
 async def handle(ctx: Context, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse:
     topics = request.topics
-    wanted = None
+    partitions = None
     if topics is not None:
-        wanted = await ctx.compute(places_of, ((topic.topic, topic.partitions) for topic in topics))
+        partitions = await ctx.compute(places_of, ((topic.topic, topic.partitions) for topic in topics))
     log_dirs = ctx.broker.log_dirs
-    return await ctx.run_in_thread(answer, log_dirs.files, survey(log_dirs), wanted, log_dirs.cordoned)
-
-
-def answer(
-    files: Files,
-    found: list[Survey],
-    wanted: Container[tuple[str, int]] | None,
-    cordoned: Container[str] = (),
-) -> DescribeLogDirsResponse:
-    return DescribeLogDirsResponse(
-        results=[row(measure(files, each, wanted), each.directory.path in cordoned) for each in found]
+    return await ctx.run_in_thread(
+        build_response, log_dirs.files, survey(log_dirs), partitions, log_dirs.cordoned
     )
 
 
-def row(directory: Measured, is_cordoned: bool = False) -> DescribeLogDirsResult:
+def build_response(
+    files: Files,
+    surveys: list[Survey],
+    partitions: Container[tuple[str, int]] | None,
+    cordoned: Container[str] = (),
+) -> DescribeLogDirsResponse:
+    return DescribeLogDirsResponse(
+        results=[
+            directory_result(measure(files, each, partitions), each.directory.path in cordoned)
+            for each in surveys
+        ]
+    )
+
+
+def directory_result(directory: Measured, is_cordoned: bool = False) -> DescribeLogDirsResult:
     topics: dict[str, list[DescribeLogDirsPartition]] = {}
     for (topic, index), size in sorted(directory.sizes.items()):
         partition = DescribeLogDirsPartition(partition_index=index, partition_size=size)
@@ -67,9 +75,9 @@ def row(directory: Measured, is_cordoned: bool = False) -> DescribeLogDirsResult
 
 
 def refuse(ctx: Context, _request: DescribeLogDirsRequest, error: ApiError) -> DescribeLogDirsResponse:
-    """The whole request failed. Until v2 each directory says so; clients take an answer without any for a missing right."""
+    """Before v3, report the error for each directory, because clients read an empty response as an authorization failure."""
     response = DescribeLogDirsResponse(error_code=error.code)
-    if ctx.version < CODE_FOR_ALL and error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+    if ctx.version < FIRST_WITH_TOP_LEVEL_ERROR and error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
         response.results = [
             DescribeLogDirsResult(error_code=error.code, log_dir=readable(directory.path))
             for directory in ctx.broker.log_dirs.dirs

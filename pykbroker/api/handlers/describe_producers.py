@@ -1,4 +1,4 @@
-"""DescribeProducers (key 61, KIP-664): who writes to a partition with a producer id, and whose transaction is open there."""
+"""DescribeProducers (key 61): list the active producers of partitions and their open transactions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -18,53 +18,54 @@ from wire.messages.describe_producers import (
     TopicResponse,
 )
 
-FEW = 100  # producers whose answer is written at once
+MAX_INLINE_PRODUCERS = 100  # A response with more producers is built in a worker thread.
 
 
 async def handle(ctx: Context, request: DescribeProducersRequest) -> DescribeProducersResponse:
-    """The producers of a partition are told once, whatever its number of mentions: it may have hundreds of thousands."""
+    """Describe each partition. A repeated partition lists its producers only once, as it may have over 100,000."""
     rows: Rows[TopicRequest, PartitionResponse] = []
     described: dict[tuple[str, int], PartitionResponse] = {}
     turns = Turns(ctx.broker.clock)
     for topic in request.topics:
-        found: list[PartitionResponse] = []
-        rows.append((topic, found))
+        partitions: list[PartitionResponse] = []
+        rows.append((topic, partitions))
         for index in topic.partition_indexes:
             await turns.others()
-            place = topic.name, index
-            if place not in described:
-                described[place] = await describe(ctx, turns, *place)
-            elif described[place].active_producers:
+            key = topic.name, index
+            if key not in described:
+                described[key] = await describe_partition(ctx, turns, *key)
+            elif described[key].active_producers:
                 continue
-            found.append(described[place])
-    ctx.is_long = ctx.is_long or sum(len(each.active_producers) for each in described.values()) > FEW
-    return await ctx.compute(answer, rows)
+            partitions.append(described[key])
+    ctx.is_long = (
+        ctx.is_long or sum(len(each.active_producers) for each in described.values()) > MAX_INLINE_PRODUCERS
+    )
+    return await ctx.compute(build_response, rows)
 
 
-def answer(rows: Rows[TopicRequest, PartitionResponse]) -> DescribeProducersResponse:
-    topics = [TopicResponse(name=topic.name, partitions=found) for topic, found in rows]
+def build_response(rows: Rows[TopicRequest, PartitionResponse]) -> DescribeProducersResponse:
+    topics = [TopicResponse(name=topic.name, partitions=partitions) for topic, partitions in rows]
     return DescribeProducersResponse(topics=topics)
 
 
-async def describe(ctx: Context, turns: Turns, topic: str, index: int) -> PartitionResponse:
-    """The row of one partition."""
+async def describe_partition(ctx: Context, turns: Turns, topic: str, index: int) -> PartitionResponse:
     try:
         if reason := invalid_topic_name(topic):
             raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, reason)
         partition = ctx.broker.replicas.partition(topic, index)
         partition.check_leader()
     except FAILURES as error:
-        return refused(error, None, index)
+        return error_row(error, None, index)
     states: list[ProducerState] = []
     producers = partition.log.producers.entries
     for producer_id in tuple(producers):
         await turns.others()
         if producer_id in producers:
-            states.append(state_of(producer_id, producers[producer_id]))
+            states.append(producer_state(producer_id, producers[producer_id]))
     return PartitionResponse(partition_index=index, active_producers=states)
 
 
-def state_of(producer_id: int, entry: ProducerEntry) -> ProducerState:
+def producer_state(producer_id: int, entry: ProducerEntry) -> ProducerState:
     return ProducerState(
         producer_id=producer_id,
         producer_epoch=entry.epoch,
@@ -75,11 +76,13 @@ def state_of(producer_id: int, entry: ProducerEntry) -> ProducerState:
     )
 
 
-def refused(error: ApiError | OSError, _topic: TopicRequest | None, index: int) -> PartitionResponse:
+def error_row(error: ApiError | OSError, _topic: TopicRequest | None, index: int) -> PartitionResponse:
     return PartitionResponse(
         partition_index=index, error_code=code_of(error), error_message=message_of(error)
     )
 
 
 def refuse(_ctx: Context, request: DescribeProducersRequest, error: ApiError) -> DescribeProducersResponse:
-    return answer(refused_rows(request.topics, lambda topic: topic.partition_indexes, refused, error))
+    return build_response(
+        refused_rows(request.topics, lambda topic: topic.partition_indexes, error_row, error)
+    )

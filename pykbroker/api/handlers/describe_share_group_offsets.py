@@ -1,4 +1,7 @@
-"""DescribeShareGroupOffsets (key 90): where share groups stand (KIP-932). v1: and what is left to them (KIP-1226)."""
+"""DescribeShareGroupOffsets (key 90): return the start offsets of share groups (KIP-932).
+
+Versions: v1 adds the lag (KIP-1226).
+"""
 
 from __future__ import annotations
 
@@ -31,69 +34,80 @@ async def handle(
     check_served(ctx)
     turns = Turns(ctx.broker.clock)
     groups = []
-    for asked in request.groups:
+    for requested in request.groups:
         await turns.others()
         try:
-            groups.append(await group(ctx, asked))
+            groups.append(await describe_group(ctx, requested))
         except ApiError as error:
-            groups.append(refused(asked.group_id, error))
+            groups.append(error_row(requested.group_id, error))
     return DescribeShareGroupOffsetsResponse(groups=groups)
 
 
-async def group(
-    ctx: Context, asked: DescribeShareGroupOffsetsRequestGroup
+async def describe_group(
+    ctx: Context, requested: DescribeShareGroupOffsetsRequestGroup
 ) -> DescribeShareGroupOffsetsResponseGroup:
-    """Raises: ApiError."""
     image = ctx.broker.metadata.image
-    wanted: dict[str, Collection[int]]
-    if asked.topics is None:
-        known = await ctx.broker.groups.submit(asked.group_id, SharedPartitions(asked.group_id))
+    by_topic: dict[str, Collection[int]]
+    if requested.topics is None:
+        initialized = await ctx.broker.groups.submit(requested.group_id, SharedPartitions(requested.group_id))
         names = image.topic_names
-        wanted = {names[topic_id]: sorted(each) for topic_id, each in known.items() if topic_id in names}
+        by_topic = {
+            names[topic_id]: sorted(each) for topic_id, each in initialized.items() if topic_id in names
+        }
     else:
-        wanted = {topic.topic_name: topic.partitions for topic in asked.topics}
+        by_topic = {topic.topic_name: topic.partitions for topic in requested.topics}
     keys = {
-        (name, index): ShareKey(asked.group_id, image.topics[name].topic_id, index)
-        for name, partitions in wanted.items()
+        (name, index): ShareKey(requested.group_id, image.topics[name].topic_id, index)
+        for name, partitions in by_topic.items()
         if name in image.topics
         for index in partitions
     }
     summaries = await ctx.broker.sharing.states.ask(list(map(Summarize, keys.values())))
-    found = dict(zip(keys, summaries, strict=True))
-    ends = await log_ends(ctx, found) if ctx.version >= FIRST_WITH_LAG else {}
+    by_partition = dict(zip(keys, summaries, strict=True))
+    ends = await fetch_end_offsets(ctx, by_partition) if ctx.version >= FIRST_WITH_LAG else {}
     return DescribeShareGroupOffsetsResponseGroup(
-        group_id=asked.group_id,
+        group_id=requested.group_id,
         topics=[
             DescribeShareGroupOffsetsResponseTopic(
                 topic_name=name,
                 topic_id=image.topics[name].topic_id if name in image.topics else bytes(16),
                 partitions=[
-                    row(index, found.get((name, index), Summary()), ends.get((name, index)))
+                    partition_row(index, by_partition.get((name, index), Summary()), ends.get((name, index)))
                     for index in partitions
                 ],
             )
-            for name, partitions in wanted.items()
+            for name, partitions in by_topic.items()
         ],
     )
 
 
-async def log_ends(ctx: Context, found: Mapping[TopicPartition, Summary]) -> Mapping[TopicPartition, int]:
-    """How far consumers can read, of partitions with which the group has begun; asked of their leaders."""
-    begun = [place for place, each in found.items() if UNKNOWN not in (each.start_offset, each.done)]
-    return await ctx.broker.sharing.readable_ends(begun)
+async def fetch_end_offsets(
+    ctx: Context, summaries: Mapping[TopicPartition, Summary]
+) -> Mapping[TopicPartition, int]:
+    """Fetch from the leaders the readable end offset of each partition that the group has started to consume."""
+    started = [
+        partition for partition, each in summaries.items() if UNKNOWN not in (each.start_offset, each.done)
+    ]
+    return await ctx.broker.sharing.readable_ends(started)
 
 
-def row(index: int, found: Summary, end: int | None) -> DescribeShareGroupOffsetsResponsePartition:
-    """An error is the same as that the group has not begun, as in Kafka."""
-    if found.error:
-        found = Summary()
-    lag = UNKNOWN if end is None or found.done == UNKNOWN else max(0, end - found.start_offset - found.done)
+def partition_row(
+    index: int, summary: Summary, end: int | None
+) -> DescribeShareGroupOffsetsResponsePartition:
+    """Build a partition's entry. As in Kafka, an error is reported as if the group had not started to consume."""
+    if summary.error:
+        summary = Summary()
+    lag = (
+        UNKNOWN
+        if end is None or summary.done == UNKNOWN
+        else max(0, end - summary.start_offset - summary.done)
+    )
     return DescribeShareGroupOffsetsResponsePartition(
-        partition_index=index, start_offset=found.start_offset, leader_epoch=found.leader_epoch, lag=lag
+        partition_index=index, start_offset=summary.start_offset, leader_epoch=summary.leader_epoch, lag=lag
     )
 
 
-def refused(group_id: str, error: ApiError) -> DescribeShareGroupOffsetsResponseGroup:
+def error_row(group_id: str, error: ApiError) -> DescribeShareGroupOffsetsResponseGroup:
     return DescribeShareGroupOffsetsResponseGroup(
         group_id=group_id, error_code=error.code, error_message=error.message or error.code.meaning
     )
@@ -102,27 +116,28 @@ def refused(group_id: str, error: ApiError) -> DescribeShareGroupOffsetsResponse
 def refuse(
     _ctx: Context, request: DescribeShareGroupOffsetsRequest, error: ApiError
 ) -> DescribeShareGroupOffsetsResponse:
-    """Nothing of the request is served, because of its groups or because of its topics."""
-    of_topics = error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    """Report a topic authorization error for each named partition, and any other error for the group."""
+    is_topic_error = error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
     return DescribeShareGroupOffsetsResponse(
         groups=[
             DescribeShareGroupOffsetsResponseGroup(
                 group_id=each.group_id,
                 topics=[
                     DescribeShareGroupOffsetsResponseTopic(
-                        topic_name=topic.topic_name, partitions=[hidden(index) for index in topic.partitions]
+                        topic_name=topic.topic_name,
+                        partitions=[unauthorized_row(index) for index in topic.partitions],
                     )
                     for topic in each.topics
                 ],
             )
-            if of_topics and each.topics is not None
-            else refused(each.group_id, error)
+            if is_topic_error and each.topics is not None
+            else error_row(each.group_id, error)
             for each in request.groups
         ]
     )
 
 
-def hidden(index: int) -> DescribeShareGroupOffsetsResponsePartition:
+def unauthorized_row(index: int) -> DescribeShareGroupOffsetsResponsePartition:
     code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
     return DescribeShareGroupOffsetsResponsePartition(
         partition_index=index, start_offset=UNKNOWN, error_code=code, error_message=code.meaning

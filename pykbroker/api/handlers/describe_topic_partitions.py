@@ -1,7 +1,9 @@
-"""DescribeTopicPartitions: topics in the order of their names, in portions of so many partitions (KIP-966).
+"""DescribeTopicPartitions (key 75): describe topics in name order, one page of partitions at a time (KIP-966).
 
-The cursor of an answer names the partition with which the next one begins. Whoever names no topics gets all of them. Which
-replicas could lead though they are out of the ISR is not kept here, so nobody is named as such.
+The response's cursor names the first partition of the next page. An empty topic list selects all topics. The lists of
+eligible leader replicas are always empty.
+
+Kafka counterpart: DescribeTopicPartitionsRequestHandler.
 """
 
 from __future__ import annotations
@@ -20,75 +22,75 @@ from wire.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponseTopic,
 )
 
-FEW = 100  # topics
+MAX_INLINE_TOPICS = 100  # more are described in a worker thread
 
 
 def handle(
     ctx: Context, request: DescribeTopicPartitionsRequest
 ) -> AtOnceOrLater[DescribeTopicPartitionsResponse]:
     image = ctx.broker.metadata.image
-    if len(request.topics or image.topics) > FEW:
-        return ctx.run_in_thread(_portion, ctx, request, image)
-    return _portion(ctx, request, image)
+    if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
+        return ctx.run_in_thread(_build_page, ctx, request, image)
+    return _build_page(ctx, request, image)
 
 
 def refuse(
     ctx: Context, request: DescribeTopicPartitionsRequest, error: ApiError
 ) -> DescribeTopicPartitionsResponse:
-    """The answer to a request that failed as a whole."""
     return DescribeTopicPartitionsResponse(
-        topics=[_refused(name, error.code) for name in {each.name: None for each in request.topics}]
+        topics=[_error_row(name, error.code) for name in {each.name: None for each in request.topics}]
     )
 
 
-def _portion(
+def _build_page(
     ctx: Context, request: DescribeTopicPartitionsRequest, image: ClusterImage
 ) -> DescribeTopicPartitionsResponse:
-    """Raises: INVALID_REQUEST."""
+    """Build the page that starts at the request's cursor. Raise INVALID_REQUEST for an invalid cursor."""
     names = {each.name for each in request.topics} or image.topics.keys()
     first, start = "", 0
     if request.cursor is not None:
         first, start = request.cursor.topic_name, request.cursor.partition_index
         if request.topics and first not in names:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"The cursor is in {first!r}, which was not asked for.")
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST, f"The cursor's topic {first!r} is not in the request's topic list."
+            )
         if start < 0:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"The cursor has the partition {start}.")
-    most = ctx.broker.config.integer("max.request.partition.size.limit")
-    left = max(1, min(most, request.response_partition_limit))
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST, f"The cursor's partition must not be negative, but is {start}."
+            )
+    max_partitions = ctx.broker.config.integer("max.request.partition.size.limit")
+    remaining = max(1, min(max_partitions, request.response_partition_limit))
     topics: list[DescribeTopicPartitionsResponseTopic] = []
-    following: Cursor | None = None
+    next_cursor: Cursor | None = None
     for name in sorted(each for each in names if each >= first):
-        if not left:
-            following = Cursor(topic_name=name, partition_index=0)
+        if not remaining:
+            next_cursor = Cursor(topic_name=name, partition_index=0)
             break
         topic = image.topics.get(name)
         if topic is None:
             invalid = invalid_topic_name(name) is not None
             code = ErrorCode.INVALID_TOPIC_EXCEPTION if invalid else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            topics.append(_refused(name, code))
-            topics[
-                -1
-            ].topic_authorized_operations = (
-                TOPIC_OPERATIONS  # as Kafka has it: what may be done once it exists
-            )
+            topics.append(_error_row(name, code))
+            # Kafka reports the operations that will be authorized once the topic exists.
+            topics[-1].topic_authorized_operations = TOPIC_OPERATIONS
             continue
         begin = start if name == first else 0
-        end = min(len(topic.partitions), begin + left)
-        topics.append(_topic(ctx, image, topic, topic.partitions[begin:end]))
+        end = min(len(topic.partitions), begin + remaining)
+        topics.append(_topic_row(ctx, image, topic, topic.partitions[begin:end]))
         if end < len(topic.partitions):
-            following = Cursor(topic_name=name, partition_index=end)
+            next_cursor = Cursor(topic_name=name, partition_index=end)
             break
-        left -= max(0, end - begin)
-    return DescribeTopicPartitionsResponse(topics=topics, next_cursor=following)
+        remaining -= max(0, end - begin)
+    return DescribeTopicPartitionsResponse(topics=topics, next_cursor=next_cursor)
 
 
-def _refused(name: str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic:
+def _error_row(name: str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic:
     return DescribeTopicPartitionsResponseTopic(
         error_code=int(code), name=name, is_internal=is_internal(name)
     )
 
 
-def _topic(
+def _topic_row(
     ctx: Context, image: ClusterImage, topic: TopicImage, partitions: tuple[PartitionImage, ...]
 ) -> DescribeTopicPartitionsResponseTopic:
     return DescribeTopicPartitionsResponseTopic(

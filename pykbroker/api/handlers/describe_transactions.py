@@ -1,4 +1,4 @@
-"""DescribeTransactions (key 65, KIP-664): what the coordinator knows of transactional ids."""
+"""DescribeTransactions (key 65): return the coordinator's state of transactional IDs (KIP-664)."""
 
 from __future__ import annotations
 
@@ -29,33 +29,32 @@ async def handle(ctx: Context, request: DescribeTransactionsRequest) -> Describe
 def refuse(
     _ctx: Context, request: DescribeTransactionsRequest, error: ApiError
 ) -> DescribeTransactionsResponse:
-    """The whole request failed."""
-    states = [refused(transactional_id, error.code) for transactional_id in request.transactional_ids]
+    states = [error_row(transactional_id, error.code) for transactional_id in request.transactional_ids]
     return DescribeTransactionsResponse(transaction_states=states)
 
 
 async def describe(ctx: Context, transactional_id: str) -> TransactionState:
     if not transactional_id:
-        return refused(transactional_id, ErrorCode.INVALID_REQUEST)
+        return error_row(transactional_id, ErrorCode.INVALID_REQUEST)
     try:
-        found = await ctx.broker.transactions.submit(transactional_id, Describe(transactional_id))
+        transaction = await ctx.broker.transactions.submit(transactional_id, Describe(transactional_id))
     except ApiError as error:
-        return refused(transactional_id, error.code)
-    if found is None:
-        return refused(transactional_id, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
+        return error_row(transactional_id, error.code)
+    if transaction is None:
+        return error_row(transactional_id, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
     return TransactionState(
         transactional_id=transactional_id,
-        transaction_state=found.state.label,
-        transaction_timeout_ms=found.timeout_ms,
-        transaction_start_time_ms=found.started_ms,
-        producer_id=found.producer.id,
-        producer_epoch=found.producer.epoch,
+        transaction_state=transaction.state.label,
+        transaction_timeout_ms=transaction.timeout_ms,
+        transaction_start_time_ms=transaction.started_ms,
+        producer_id=transaction.producer.id,
+        producer_epoch=transaction.producer.epoch,
         topics=[
             TopicData(topic=topic, partitions=indexes)
-            for topic, indexes in by_topic(found.partitions).items()
+            for topic, indexes in by_topic(transaction.partitions).items()
         ],
     )
 
 
-def refused(transactional_id: str, code: ErrorCode) -> TransactionState:
+def error_row(transactional_id: str, code: ErrorCode) -> TransactionState:
     return TransactionState(transactional_id=transactional_id, error_code=code)

@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials: which users can log in by SCRAM, and by how many iterations (KIP-554). No key is told."""
+"""DescribeUserScramCredentials (key 50): list the SCRAM mechanisms and iteration counts of users, without keys (KIP-554)."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from wire.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsResult,
 )
 
-FEW = 100  # entities that are looked through at once; more of them beside the loop
-IDS = {name: number for number, name in MECHANISM_IDS.items()}
+MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
+ID_BY_MECHANISM = {name: number for number, name in MECHANISM_IDS.items()}
 
 
 def handle(
     ctx: Context, request: DescribeUserScramCredentialsRequest
 ) -> AtOnceOrLater[DescribeUserScramCredentialsResponse]:
     image = ctx.broker.metadata.image
-    if ctx.is_long or (not request.users and len(image.configs) > FEW):
+    if ctx.is_long or (not request.users and len(image.configs) > MAX_INLINE_ENTITIES):
         return ctx.run_in_thread(describe, image, request)
     return describe(image, request)
 
@@ -33,29 +33,32 @@ def handle(
 def describe(
     image: ClusterImage, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
-    """Null and an empty list ask for all users."""
+    """Describe the named users, or all users if the list is null or empty."""
     names = [each.name for each in request.users or ()] or list(users_with_credentials(image.configs))
-    twice = repeated(names)
-    rows = [row(image, name, name in twice) for name in dict.fromkeys(names)]
+    duplicates = repeated(names)
+    rows = [user_result(image, name, name in duplicates) for name in dict.fromkeys(names)]
     return DescribeUserScramCredentialsResponse(results=rows)
 
 
-def row(image: ClusterImage, name: str, is_twice: bool) -> DescribeUserScramCredentialsResult:
-    if is_twice:
-        code, message = ErrorCode.DUPLICATE_RESOURCE, "The request names this user more than once."
+def user_result(image: ClusterImage, name: str, is_duplicate: bool) -> DescribeUserScramCredentialsResult:
+    if is_duplicate:
+        code, message = ErrorCode.DUPLICATE_RESOURCE, "The user appears more than once in the request."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
-    found = iterations_of(image.config(USERS + sanitize(name)))
-    if not found:
-        code, message = ErrorCode.RESOURCE_NOT_FOUND, "There is no user of this name with a SCRAM credential."
+    iterations = iterations_of(image.config(USERS + sanitize(name)))
+    if not iterations:
+        code, message = ErrorCode.RESOURCE_NOT_FOUND, "The user has no SCRAM credential."
         return DescribeUserScramCredentialsResult(user=name, error_code=code, error_message=message)
-    infos = [CredentialInfo(mechanism=IDS[mechanism], iterations=count) for mechanism, count in found.items()]
+    infos = [
+        CredentialInfo(mechanism=ID_BY_MECHANISM[mechanism], iterations=count)
+        for mechanism, count in iterations.items()
+    ]
     return DescribeUserScramCredentialsResult(user=name, error_message=None, credential_infos=infos)
 
 
 def refuse(
     _ctx: Context, request: DescribeUserScramCredentialsRequest, error: ApiError
 ) -> DescribeUserScramCredentialsResponse:
-    """With a row for each user, as Kafka's: some clients read the rows alone."""
+    """Report the error for each user too, as Kafka does, because some clients read only the results."""
     code, message = int(error.code), error.message or error.code.meaning
     return DescribeUserScramCredentialsResponse(
         error_code=code,

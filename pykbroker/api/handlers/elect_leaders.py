@@ -1,7 +1,10 @@
-"""ElectLeaders (key 43): the controller has partitions led by their first replicas (type 0), or, where none that is in sync
-lives, by any that does (type 1): what only the others had is lost then.
+"""ElectLeaders (key 43): ask the controller for a preferred or an unclean leader election.
 
-Without partitions all are meant, and those that needed no election are not answered. v1: the type (KIP-460). v2: flexible.
+A preferred election (type 0) makes the first replica the leader. An unclean election (type 1) picks any live replica if
+no in-sync replica is alive, which loses the records that only the others had. A null partition list selects all
+partitions, and the response then omits those that needed no election.
+
+Versions: v1 adds the election type (KIP-460). v2 is flexible.
 """
 
 from __future__ import annotations
@@ -26,17 +29,24 @@ PREFERRED, UNCLEAN = 0, 1
 
 async def handle(ctx: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:
     if request.election_type not in (PREFERRED, UNCLEAN):
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"there is no election of type {request.election_type}")
-    asked = None if request.topic_partitions is None else await ctx.compute(named, request.topic_partitions)
-    outcome = await ctx.broker.controller.elect_leaders(asked, request.election_type == UNCLEAN)
-    return await ctx.compute(answer, outcome)
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST,
+            f"Unknown election type {request.election_type}; expected PREFERRED (0) or UNCLEAN (1).",
+        )
+    partitions = (
+        None
+        if request.topic_partitions is None
+        else await ctx.compute(requested_partitions, request.topic_partitions)
+    )
+    errors = await ctx.broker.controller.elect_leaders(partitions, request.election_type == UNCLEAN)
+    return await ctx.compute(build_response, errors)
 
 
-def named(topics: Iterable[TopicPartitions]) -> dict[TopicPartition, None]:
+def requested_partitions(topics: Iterable[TopicPartitions]) -> dict[TopicPartition, None]:
     return places_of((topic.topic, topic.partitions) for topic in topics)
 
 
-def answer(outcome: dict[tuple[str, int], ApiError | None]) -> ElectLeadersResponse:
+def build_response(errors: dict[tuple[str, int], ApiError | None]) -> ElectLeadersResponse:
     return ElectLeadersResponse(
         replica_election_results=[
             ReplicaElectionResult(
@@ -46,13 +56,13 @@ def answer(outcome: dict[tuple[str, int], ApiError | None]) -> ElectLeadersRespo
                     for index, code, message in rows
                 ],
             )
-            for topic, rows in by_topic(outcome)
+            for topic, rows in by_topic(errors)
         ]
     )
 
 
 def refuse(_ctx: Context, request: ElectLeadersRequest, error: ApiError) -> ElectLeadersResponse:
-    """The whole request failed: each partition says so, as in Kafka."""
-    response = answer(dict.fromkeys(named(request.topic_partitions or ()), error))
+    """Report the error for each partition too, as Kafka does."""
+    response = build_response(dict.fromkeys(requested_partitions(request.topic_partitions or ()), error))
     response.error_code = error.code
     return response

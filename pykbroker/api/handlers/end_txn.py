@@ -1,6 +1,11 @@
-"""EndTxn (key 26): commit or abort. The answer comes when the decision stands in the log; from then on it is carried out.
+"""EndTxn (key 26): commit or abort a transaction.
 
-v3: flexible. v5: each end gives the producer its next epoch, or when they have run out another id (KIP-890).
+The response is sent once the decision is in the transaction log. The markers are written afterwards.
+
+Versions: v3 is flexible. From v5 on, each transaction bumps the producer's epoch, or assigns a new producer ID when the
+epochs are exhausted (KIP-890).
+
+Kafka counterpart: TransactionCoordinator.handleEndTransaction.
 """
 
 from __future__ import annotations
@@ -15,7 +20,7 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 
-GIVES_EPOCH = 5  # the first version that does
+FIRST_WITH_EPOCH_BUMP = 5
 
 
 def handle(ctx: Context, request: EndTxnRequest) -> AtOnceOrLater[EndTxnResponse]:
@@ -23,12 +28,14 @@ def handle(ctx: Context, request: EndTxnRequest) -> AtOnceOrLater[EndTxnResponse
         return EndTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     producer = Producer(request.producer_id, request.producer_epoch)
     command = EndTransaction(
-        request.transactional_id, producer, request.committed, ctx.version >= GIVES_EPOCH
+        request.transactional_id, producer, request.committed, ctx.version >= FIRST_WITH_EPOCH_BUMP
     )
-    return ctx.ask(ctx.broker.transactions, request.transactional_id, command, partial(answer, ctx.version))
+    return ctx.ask(
+        ctx.broker.transactions, request.transactional_id, command, partial(build_response, ctx.version)
+    )
 
 
-def answer(version: int, result: ProducerResult) -> EndTxnResponse:
+def build_response(version: int, result: ProducerResult) -> EndTxnResponse:
     return EndTxnResponse(
         error_code=told("EndTxn", version, result.error),
         producer_id=result.producer.id,

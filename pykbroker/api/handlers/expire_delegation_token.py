@@ -1,4 +1,4 @@
-"""ExpireDelegationToken: sets when a token ends, which may be at once (KIP-48)."""
+"""ExpireDelegationToken (key 40): set a token's expiry time, or expire it immediately (KIP-48)."""
 
 from __future__ import annotations
 

@@ -1,18 +1,24 @@
-"""Fetch: read whole batches from each partition, wait for more if there are too few, leave out what a session knows.
+"""Fetch (key 1): read record batches for consumers and followers, waiting until there are enough.
 
-What partitions give stands in api/fetch_reading.py. Fewer than min_bytes: the fetch waits until appends may have brought
-them, for max_wait_ms at most, and reads again. An error, or a log that parts from the reader's, is answered at once; a
-partition that is not known at all is not, or its reader would ask in a tight loop.
+api/fetch_reading.py reads the partitions. With fewer than min_bytes, the fetch waits for appends, at most for
+max_wait_ms, and reads again. An error or a diverging epoch is returned at once. The exception is an unknown partition,
+which a consumer would otherwise retry in a tight loop. In a fetch session, the response omits unchanged partitions.
 
-Versions: 0-1 want message sets of format v0, 2-3 of v1 (message_sets.py). 0-2 get no more than they ask for, not even a
-first batch; 3: max_bytes for all partitions together. 4 record batches v2, isolation level. 5 log start offset; up to 5, a
-storage error is told as NOT_LEADER_OR_FOLLOWER, which those clients retry. 7 sessions (KIP-227). 9 leader epoch (KIP-320).
-10 zstd. 11 rack (KIP-392): a consumer may read from any replica, and may be sent to one that is nearer. 12 diverging epochs
-(KIP-595). 13 topic ids (KIP-516). 16 current leader (KIP-951).
+Any client can send a replica ID. The request counts as a follower's only if it also has that broker's epoch, which
+clients are never sent. A follower reads up to the log end offset, and its fetch offset advances the high watermark. Any
+other fetch with a replica ID is rejected.
 
-A replica id is a claim that any client can make. Only with the epoch of that broker's registration, which clients are not
-told, is it a follower: it reads to the log's end, and what it asks for moves the high watermark. Any other such fetch is
-refused.
+Versions:
+
+- v0 to v3 return message sets (message_sets.py). Up to v2 the size limit applies even to the first batch. v3 adds
+  max_bytes.
+- v4 adds record batches and the isolation level, and v5 the log start offset.
+- v6 can return KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER, which they retry.
+- v7 adds fetch sessions (KIP-227), v9 the leader epoch (KIP-320), and v10 zstd.
+- v11 lets a consumer read from any replica, and may redirect it to one in its rack (KIP-392).
+- v12 adds diverging epochs (KIP-595), v13 topic IDs (KIP-516), and v16 the current leader (KIP-951).
+
+Kafka counterpart: ReplicaManager.fetchMessages and DelayedFetch.
 """
 
 from __future__ import annotations
@@ -43,10 +49,10 @@ from wire.messages.fetch import (
 )
 
 FIRST_WITH_BROKER_EPOCH = 15
-OF_PARTITIONS = (*UNKNOWN, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+PER_PARTITION_ERRORS = (*UNKNOWN, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
-READ_AT_ONCE = 50  # partitions; a thousand take 10 ms
-LONG_ANSWER = 1000  # partitions; it is made beside the loop
+READ_AT_ONCE = 50  # reading 1,000 partitions takes 10 ms
+MAX_INLINE_PARTITIONS = 1000  # a larger response is built in a worker thread
 
 new_topic = FetchableTopicResponse.cls
 new_response = FetchResponse.cls
@@ -54,66 +60,72 @@ new_response = FetchResponse.cls
 
 def handle(ctx: Context, request: FetchRequest) -> AtOnceOrLater[FetchResponse]:
     if ctx.is_long:
-        return handle_long(ctx, request)
-    return serve(ctx, request, partitions_of(request, ctx.version >= 13) if request.topics else {})
+        return handle_large(ctx, request)
+    return fetch(ctx, request, partitions_of(request, ctx.version >= 13) if request.topics else {})
 
 
-async def handle_long(ctx: Context, request: FetchRequest) -> FetchResponse:
-    named = await ctx.run_in_thread(partitions_of, request, ctx.version >= 13)
-    return await settled(serve(ctx, request, named))
+async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
+    requested_by_key = await ctx.run_in_thread(partitions_of, request, ctx.version >= 13)
+    return await settled(fetch(ctx, request, requested_by_key))
 
 
-def serve(
-    ctx: Context, request: FetchRequest, named: Mapping[SessionKey, SessionPartition]
+def fetch(
+    ctx: Context, request: FetchRequest, requested_by_key: Mapping[SessionKey, SessionPartition]
 ) -> AtOnceOrLater[FetchResponse]:
     broker, version = ctx.broker, ctx.version
     if request.isolation_level not in ISOLATION_LEVELS:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"there is no isolation level {request.isolation_level}")
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, f"Unknown isolation level {request.isolation_level}; expected 0 or 1."
+        )
     replica_id = request.replica_id if version < 15 else request.replica_state.replica_id
-    follows = replica_id >= 0 and is_broker(ctx, request)
+    is_follower = replica_id >= 0 and has_valid_broker_epoch(ctx, request)
     if ctx.cost is not None:
-        ctx.cost.begin_fetch(request, follows)
-    plan = broker.fetches.sessions.begin(request, named, version >= 13, follows, broker.clock.monotonic_ms())
+        ctx.cost.begin_fetch(request, is_follower)
+    plan = broker.fetches.sessions.begin(
+        request, requested_by_key, version >= 13, is_follower, broker.clock.monotonic_ms()
+    )
     if plan.error:
         return FetchResponse(error_code=int(plan.error))
     isolation = request.isolation_level
     if replica_id >= 0:
-        if not follows:
-            return refuse_follower(ctx, plan, replica_id)
+        if not is_follower:
+            return reject_follower(ctx, plan, replica_id)
         isolation = READ_ALL
-        hear_follower(ctx, plan.partitions, request.replica_state)
+        update_follower_state(ctx, plan.partitions, request.replica_state)
     if len(plan.partitions) > READ_AT_ONCE or version < FIRST_WITH_BATCHES:
-        return read_many(ctx, request, plan, isolation)
-    reading = read(ctx, request, plan.partitions, isolation, Reading())
-    if is_enough(ctx, request, reading):
-        return answer(ctx, plan, reading)
-    return wait(ctx, request, plan, reading, isolation)
+        return fetch_in_chunks(ctx, request, plan, isolation)
+    fetch_pass = read(ctx, request, plan.partitions, isolation, Reading())
+    if can_complete(ctx, request, fetch_pass):
+        return respond(ctx, plan, fetch_pass)
+    return delayed_fetch(ctx, request, plan, fetch_pass, isolation)
 
 
-async def read_many(ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int) -> FetchResponse:
-    reading = await read_in_turns(ctx, request, plan.partitions, isolation)
-    if is_enough(ctx, request, reading):
-        return await answer_many(ctx, plan, reading)
-    return await wait(ctx, request, plan, reading, isolation)
+async def fetch_in_chunks(
+    ctx: Context, request: FetchRequest, plan: FetchPlan, isolation: int
+) -> FetchResponse:
+    fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation)
+    if can_complete(ctx, request, fetch_pass):
+        return await respond_offloaded(ctx, plan, fetch_pass)
+    return await delayed_fetch(ctx, request, plan, fetch_pass, isolation)
 
 
-async def read_in_turns(
+async def read_in_chunks(
     ctx: Context, request: FetchRequest, partitions: Sequence[SessionPartition], isolation: int
 ) -> Reading:
-    """As `read`, with others served in between if there are many."""
+    """Read the partitions in chunks, letting other tasks run in between."""
     if ctx.version < FIRST_WITH_BATCHES:
         from pykbroker.api.message_sets import read_message_sets
 
         return await read_message_sets(ctx, request, partitions)
-    reading = read(ctx, request, partitions[:READ_AT_ONCE], isolation, Reading())
+    fetch_pass = read(ctx, request, partitions[:READ_AT_ONCE], isolation, Reading())
     for at in range(READ_AT_ONCE, len(partitions), READ_AT_ONCE):
         await trio.lowlevel.checkpoint()
-        read(ctx, request, partitions[at : at + READ_AT_ONCE], isolation, reading)
-    return reading
+        read(ctx, request, partitions[at : at + READ_AT_ONCE], isolation, fetch_pass)
+    return fetch_pass
 
 
-def is_broker(ctx: Context, request: FetchRequest) -> bool:
-    """A follower names the epoch of its registration, which no client is told (KIP-903)."""
+def has_valid_broker_epoch(ctx: Context, request: FetchRequest) -> bool:
+    """Return whether the request has the broker epoch of its replica ID, which proves that it is a follower's (KIP-903)."""
     if ctx.version < FIRST_WITH_BROKER_EPOCH:
         return False
     state = request.replica_state
@@ -121,157 +133,161 @@ def is_broker(ctx: Context, request: FetchRequest) -> bool:
     return broker is not None and broker.epoch == state.replica_epoch
 
 
-def hear_follower(ctx: Context, partitions: Sequence[SessionPartition], state: ReplicaState) -> None:
-    """What it asks for says how far its logs go."""
-    for wanted in partitions:
+def update_follower_state(ctx: Context, partitions: Sequence[SessionPartition], state: ReplicaState) -> None:
+    """Record the follower's fetch offsets as its log end offsets."""
+    for requested in partitions:
         try:
-            partition = find(ctx, wanted)
-            if wanted.current_leader_epoch != partition.leader_epoch or partition.followers is None:
+            partition = find(ctx, requested)
+            if requested.current_leader_epoch != partition.leader_epoch or partition.followers is None:
                 continue
             if record_follower_fetch(
                 partition,
                 state.replica_id,
-                wanted.fetch_offset,
-                wanted.log_start_offset,
+                requested.fetch_offset,
+                requested.log_start_offset,
                 state.replica_epoch,
-                max(NO_EPOCH, wanted.last_fetched_epoch),
+                max(NO_EPOCH, requested.last_fetched_epoch),
             ):
                 ctx.broker.follower_caught_up(partition)
         except FAILURES:
-            continue  # it is told when the partition is read
+            continue  # the read reports the error
 
 
-def is_enough(ctx: Context, request: FetchRequest, reading: Reading) -> bool:
+def can_complete(ctx: Context, request: FetchRequest, fetch_pass: Reading) -> bool:
     return (
-        reading.byte_count >= min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
-        or reading.at_once
-        or not reading.watched
+        fetch_pass.byte_count >= min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
+        or fetch_pass.at_once
+        or not fetch_pass.watched
         or request.max_wait_ms <= 0
     )
 
 
 def refuse(ctx: Context, request: FetchRequest, error: ApiError) -> FetchResponse:
-    """The answer to a request of which nothing is served. What is wrong with partitions is told of each of them. Any other
-    code stands in the answer itself from version 7 on, and with each partition up to 12."""
+    """Build the response to a request that failed as a whole.
+
+    An error about partitions is reported for each of them. Any other error is reported at the top level from v7 on, and
+    for each partition up to v12.
+    """
     code = int(error.code)
-    of_partitions = error.code in OF_PARTITIONS
+    per_partition = error.code in PER_PARTITION_ERRORS
     topics = [
         FetchableTopicResponse(
             topic=topic.topic,
             topic_id=topic.topic_id,
             partitions=[
                 PartitionData(
-                    partition_index=asked.partition,
+                    partition_index=requested.partition,
                     error_code=code,
                     high_watermark=-1,
                     last_stable_offset=-1,
                     records=b"",
                 )
-                for asked in topic.partitions
+                for requested in topic.partitions
             ],
         )
-        for topic in (request.topics if of_partitions or ctx.version < 13 else ())
+        for topic in (request.topics if per_partition or ctx.version < 13 else ())
     ]
-    return FetchResponse(error_code=0 if of_partitions else code, responses=topics)
+    return FetchResponse(error_code=0 if per_partition else code, responses=topics)
 
 
-async def refuse_follower(ctx: Context, plan: FetchPlan, replica_id: int) -> FetchResponse:
-    """No partition has a replica on that broker as far as we serve it."""
-    reading = Reading()
-    reading.at_once = True
+async def reject_follower(ctx: Context, plan: FetchPlan, replica_id: int) -> FetchResponse:
+    """Fail every partition of a fetch whose replica ID lacks the right broker epoch."""
+    fetch_pass = Reading()
+    fetch_pass.at_once = True
     turns = Turns(ctx.broker.clock)
-    for wanted in plan.partitions:
+    for requested in plan.partitions:
         await turns.others()
         try:
-            find(ctx, wanted)
+            find(ctx, requested)
             raise ApiError(
-                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"broker {replica_id} does not replicate from here"
+                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"Broker {replica_id} is not a follower of this partition."
             )
         except FAILURES as error:
-            reading.answers.append((wanted, refused(ctx, wanted, error)))
-    return await answer_many(ctx, plan, reading)
+            fetch_pass.answers.append((requested, refused(ctx, requested, error)))
+    return await respond_offloaded(ctx, plan, fetch_pass)
 
 
-async def wait(
-    ctx: Context, request: FetchRequest, plan: FetchPlan, reading: Reading, isolation: int
+async def delayed_fetch(
+    ctx: Context, request: FetchRequest, plan: FetchPlan, fetch_pass: Reading, isolation: int
 ) -> FetchResponse:
-    """Answer when there is enough, or what there is at the deadline, or when the client has ended its stream."""
-    wanted_bytes = min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
-    watched = [partition for partition, _ in reading.watched]
-    until = trio.current_time() + request.max_wait_ms / 1000
+    """Respond when there are enough bytes, when max_wait_ms has passed, or when the client closes its side."""
+    min_bytes = min(request.min_bytes, ctx.broker.fetches.max_bytes, request.max_bytes)
+    watched = [partition for partition, _ in fetch_pass.watched]
+    deadline = trio.current_time() + request.max_wait_ms / 1000
     awakening = ctx.broker.fetches.awakening
-    waiter = FetchWaiter(watched, wanted_bytes - reading.byte_count, awakening, isolation)
+    waiter = FetchWaiter(watched, min_bytes - fetch_pass.byte_count, awakening, isolation)
     try:
-        with trio.move_on_at(until) as scope:
-            ctx.connection.when_ended(waiter.wake)  # in line with the others: thousands may go at once
+        with trio.move_on_at(deadline) as scope:
+            # Wake up through the queue, because thousands of clients may disconnect at once.
+            ctx.connection.when_ended(waiter.wake)
             while True:
-                if isolation == READ_ALL and not reading.rests:
-                    # A follower that finds nothing asks for a long wait, which is for partitions in which nothing moves.
-                    usual_s = ctx.broker.config.integer("replica.fetch.wait.max.ms") / 1000
-                    scope.deadline = min(until, trio.current_time() + usual_s)
-                # Since the reading began other connections may have had their turn.
-                if all(reached(partition, isolation) == seen for partition, seen in reading.watched):
+                if isolation == READ_ALL and not fetch_pass.rests:
+                    # An idle follower requests a long wait, which applies only while none of its partitions changes.
+                    normal_wait_s = ctx.broker.config.integer("replica.fetch.wait.max.ms") / 1000
+                    scope.deadline = min(deadline, trio.current_time() + normal_wait_s)
+                # Other connections may have appended records since the read began.
+                if all(reached(partition, isolation) == seen for partition, seen in fetch_pass.watched):
                     await waiter.wait()
-                reading = await read_in_turns(ctx, request, plan.partitions, isolation)
-                if is_enough(ctx, request, reading) or ctx.connection.ended:
+                fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation)
+                if can_complete(ctx, request, fetch_pass) or ctx.connection.ended:
                     break
-                waiter.rearm(wanted_bytes - reading.byte_count)
+                waiter.rearm(min_bytes - fetch_pass.byte_count)
         if scope.cancelled_caught:
-            waiter.wake()  # in line with the others, for thousands may have come, and be due, at once
+            waiter.wake()  # Wake up through the queue, because thousands of fetches may time out at once.
             await waiter.wait()
-            reading = await read_in_turns(ctx, request, plan.partitions, isolation)
+            fetch_pass = await read_in_chunks(ctx, request, plan.partitions, isolation)
     finally:
         waiter.close()
-    return await answer_many(ctx, plan, reading)
+    return await respond_offloaded(ctx, plan, fetch_pass)
 
 
-def answer(ctx: Context, plan: FetchPlan, reading: Reading) -> FetchResponse:
-    return response_of(ctx, reading.at_once, *finished(ctx, plan, reading))
+def respond(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> FetchResponse:
+    return build_response(ctx, fetch_pass.at_once, *finish_session(ctx, plan, fetch_pass))
 
 
-async def answer_many(ctx: Context, plan: FetchPlan, reading: Reading) -> FetchResponse:
-    found = finished(ctx, plan, reading)
-    ctx.is_long = ctx.is_long or len(found[2]) > LONG_ANSWER
-    return await ctx.compute(response_of, ctx, reading.at_once, *found)
+async def respond_offloaded(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> FetchResponse:
+    result = finish_session(ctx, plan, fetch_pass)
+    ctx.is_long = ctx.is_long or len(result[2]) > MAX_INLINE_PARTITIONS
+    return await ctx.compute(build_response, ctx, fetch_pass.at_once, *result)
 
 
-def finished(ctx: Context, plan: FetchPlan, reading: Reading) -> tuple[ErrorCode, int, Answers]:
-    """See `FetchSessions.finish`. Who is over his quota gets nothing now."""
+def finish_session(ctx: Context, plan: FetchPlan, fetch_pass: Reading) -> tuple[ErrorCode, int, Answers]:
+    """Update the fetch session and return what to send. A client over its quota gets no records."""
     broker = ctx.broker
-    if ctx.cost is not None and ctx.cost.holds_back(reading.byte_count):
+    if ctx.cost is not None and ctx.cost.holds_back(fetch_pass.byte_count):
         return broker.fetches.sessions.hold_back(plan)
-    if reading.throttled_bytes:
-        broker.replicas.throttles.sending.copied(reading.throttled_bytes, broker.clock.monotonic_ms())
+    if fetch_pass.throttled_bytes:
+        broker.replicas.throttles.sending.copied(fetch_pass.throttled_bytes, broker.clock.monotonic_ms())
     return broker.fetches.sessions.finish(
-        plan, reading.answers, ctx.version >= 13, broker.clock.monotonic_ms()
+        plan, fetch_pass.answers, ctx.version >= 13, broker.clock.monotonic_ms()
     )
 
 
-def response_of(
-    ctx: Context, at_once: bool, error: ErrorCode, session_id: int, sent: Answers
+def build_response(
+    ctx: Context, respond_now: bool, error: ErrorCode, session_id: int, responses: Answers
 ) -> FetchResponse:
     response = new_response()
     response.error_code = int(error)
     response.session_id = session_id
-    response.responses = by_topic(sent)
-    if ctx.version >= 16 and at_once:
-        leaders = {row.current_leader.leader_id for _, row in sent if row.error_code in LEADER_ERRORS}
+    response.responses = by_topic(responses)
+    if ctx.version >= 16 and respond_now:
+        leaders = {row.current_leader.leader_id for _, row in responses if row.error_code in LEADER_ERRORS}
         response.node_endpoints = node_endpoints(ctx, leaders, NodeEndpoint)
     return response
 
 
-def by_topic(sent: Answers) -> list[FetchableTopicResponse]:
-    """Neighbouring partitions of one topic share an entry; the order of the partitions stays."""
+def by_topic(responses: Answers) -> list[FetchableTopicResponse]:
+    """Group consecutive partitions of the same topic, keeping the order of the partitions."""
     topics = []
     last: str | bytes | None = None
     rows: list[PartitionData] = []
-    for wanted, row in sent:
-        key = wanted.key[0]
+    for requested, row in responses:
+        key = requested.key[0]
         if key != last:
             last, rows = key, []
             topic = new_topic()
-            topic.topic = wanted.topic or ""
-            topic.topic_id = wanted.topic_id
+            topic.topic = requested.topic or ""
+            topic.topic_id = requested.topic_id
             topic.partitions = rows
             topics.append(topic)
         rows.append(row)

@@ -1,6 +1,8 @@
-"""GetTelemetrySubscriptions: which metrics a client is to push, and how often (KIP-714).
+"""GetTelemetrySubscriptions (key 71): return which metrics a client should push, and how often (KIP-714).
 
-A client that has no id yet gets one. (Kafka: ClientMetricsManager.processGetTelemetrySubscriptionRequest)
+A client without an instance ID is assigned one.
+
+Kafka counterpart: ClientMetricsManager.processGetTelemetrySubscriptionRequest.
 """
 
 from __future__ import annotations

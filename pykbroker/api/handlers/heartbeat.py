@@ -1,6 +1,6 @@
-"""Heartbeat (key 12): a member lives, and learns that its group rebalances.
+"""Heartbeat (key 12): keep a member's session in a classic group alive, and notify it of a rebalance.
 
-v3: static members (KIP-345). v4: flexible.
+Versions: v3 adds static membership (KIP-345). v4 is flexible.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
 def handle(ctx: Context, request: HeartbeatRequest) -> AtOnceOrLater[HeartbeatResponse]:
     command = Heartbeat(request.group_id, request.member_id, request.group_instance_id, request.generation_id)
-    return ctx.ask(ctx.broker.groups, request.group_id, command, answer)
+    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response)
 
 
-def answer(error: ErrorCode) -> HeartbeatResponse:
+def build_response(error: ErrorCode) -> HeartbeatResponse:
     return HeartbeatResponse(error_code=error)
 
 
 def refuse(ctx: Context, _request: HeartbeatRequest, error: ApiError) -> HeartbeatResponse:
-    """The whole request failed. A fault of a test that is about all requests of a group does not end its members either."""
+    """Map the code here too, so that a fault injected into all of a group's requests does not evict its members."""
     return HeartbeatResponse(error_code=told("Heartbeat", ctx.version, error.code))

@@ -1,7 +1,7 @@
-"""IncrementalAlterConfigs: changes single keys of a resource (KIP-339): set, delete, append to a list, subtract from it.
+"""IncrementalAlterConfigs (key 44): set, delete, append to or subtract from individual config keys (KIP-339).
 
-Resources: topics (2), this broker or with an empty name all brokers (4), the loggers of this broker (8, KIP-412: not kept
-over a restart), groups (32).
+The resources are topics, this broker (an empty name selects the cluster-wide defaults), client metrics subscriptions,
+groups, and this broker's loggers. Log levels are reset by a restart (KIP-412).
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from wire.messages.incremental_alter_configs import (
 
 
 async def handle(ctx: Context, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse:
-    rows = await alter(ctx, request, change, incremental=True, row=AlterConfigsResourceResponse)
+    rows = await alter(ctx, request, to_change, incremental=True, row=AlterConfigsResourceResponse)
     return IncrementalAlterConfigsResponse(responses=rows)
 
 
-def change(config: AlterableConfig) -> ConfigChange:
+def to_change(config: AlterableConfig) -> ConfigChange:
     return ConfigChange(config.name, config.config_operation, config.value)
 
 
 def refuse(
     _ctx: Context, request: IncrementalAlterConfigsRequest, error: ApiError
 ) -> IncrementalAlterConfigsResponse:
-    outcome = [error] * len(request.resources)
-    rows = results(AlterConfigsResourceResponse, request.resources, outcome)
+    errors = [error] * len(request.resources)
+    rows = results(AlterConfigsResourceResponse, request.resources, errors)
     return IncrementalAlterConfigsResponse(responses=rows)

@@ -1,10 +1,12 @@
-"""InitProducerId (key 22): who may write, by producer id and epoch.
+"""InitProducerId (key 22): assign a producer ID and epoch.
 
-An idempotent producer gets an id of its own at epoch 0. It raises its epoch by itself; one that names an id and epoch
-(version 3) gets a new id all the same, as from Kafka. A transactional id keeps its producer id, gets the next epoch, and
-whoever had the one before is fenced: that is its coordinator's business.
+An idempotent producer gets a new ID with epoch 0, and bumps the epoch itself. As in Kafka, it gets a new ID even if it
+sends its current one. For a transactional ID, the coordinator keeps the producer ID and bumps the epoch, which fences
+the previous producer.
 
-Versions: 3 producer id and epoch in the request (KIP-360).
+Versions: v3 adds the current producer ID and epoch to the request (KIP-360).
+
+Kafka counterpart: TransactionCoordinator.handleInitProducerId.
 """
 
 from __future__ import annotations
@@ -24,33 +26,33 @@ if TYPE_CHECKING:
 
 def handle(ctx: Context, request: InitProducerIdRequest) -> AtOnceOrLater[InitProducerIdResponse]:
     if (request.producer_id == -1) != (request.producer_epoch == -1):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "producer id and epoch come together or not at all")
+        raise ApiError(ErrorCode.INVALID_REQUEST, "The producer ID and epoch must both be set or both be -1.")
     if request.transactional_id is not None:
-        return transactional(ctx, request)
+        return init_transactional(ctx, request)
     producer_id = ctx.broker.producer_ids.take()
     if producer_id is None:
-        return wait(ctx)
+        return wait_for_id_block(ctx)
     return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
 
 
-async def wait(ctx: Context) -> InitProducerIdResponse:
-    """A new block of ids is due."""
+async def wait_for_id_block(ctx: Context) -> InitProducerIdResponse:
+    """Respond once the next block of producer IDs has been allocated."""
     return InitProducerIdResponse(producer_id=await ctx.broker.producer_ids.next(), producer_epoch=0)
 
 
-def transactional(ctx: Context, request: InitProducerIdRequest) -> AtOnceOrLater[InitProducerIdResponse]:
+def init_transactional(ctx: Context, request: InitProducerIdRequest) -> AtOnceOrLater[InitProducerIdResponse]:
     from pykbroker.core.coordinator_machine import Producer
     from pykbroker.core.transactions.commands import Begin
 
     transactional_id = request.transactional_id
     if not transactional_id:
-        raise ApiError(ErrorCode.INVALID_REQUEST, "a transactional id has at least one character")
+        raise ApiError(ErrorCode.INVALID_REQUEST, "The transactional ID must not be empty.")
     expected = None if request.producer_id == -1 else Producer(request.producer_id, request.producer_epoch)
     command = Begin(transactional_id, request.transaction_timeout_ms, expected)
-    return ctx.ask(ctx.broker.transactions, transactional_id, command, partial(answer, ctx.version))
+    return ctx.ask(ctx.broker.transactions, transactional_id, command, partial(build_response, ctx.version))
 
 
-def answer(version: int, result: ProducerResult) -> InitProducerIdResponse:
+def build_response(version: int, result: ProducerResult) -> InitProducerIdResponse:
     return InitProducerIdResponse(
         error_code=told("InitProducerId", version, result.error),
         producer_id=result.producer.id,
@@ -59,5 +61,4 @@ def answer(version: int, result: ProducerResult) -> InitProducerIdResponse:
 
 
 def refuse(ctx: Context, request: InitProducerIdRequest, error: ApiError) -> InitProducerIdResponse:
-    """The answer to a request that failed; it has no field for the message, which the log gets instead."""
     return InitProducerIdResponse(error_code=int(error.code), producer_id=-1, producer_epoch=-1)

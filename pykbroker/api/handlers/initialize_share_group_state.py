@@ -1,4 +1,4 @@
-"""InitializeShareGroupState (key 83): a share group begins with partitions (KIP-932)."""
+"""InitializeShareGroupState (key 83): create the share coordinator's state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -20,22 +20,21 @@ from wire.messages.initialize_share_group_state import (
 async def handle(
     ctx: Context, request: InitializeShareGroupStateRequest
 ) -> InitializeShareGroupStateResponse:
-    rows = await ask_each(ctx, request, command, row, ErrorCode, InitializeStateResult)
+    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, InitializeStateResult)
     return InitializeShareGroupStateResponse(results=rows)
 
 
-def command(key: ShareKey, asked: PartitionData) -> MakeState:
-    return MakeState(key, asked.state_epoch, asked.start_offset)
+def to_command(key: ShareKey, partition: PartitionData) -> MakeState:
+    return MakeState(key, partition.state_epoch, partition.start_offset)
 
 
-def row(index: int, code: ErrorCode) -> PartitionResult:
+def partition_result(index: int, code: ErrorCode) -> PartitionResult:
     return PartitionResult(partition=index, **outcome(code))
 
 
 def refuse(
     _ctx: Context, request: InitializeShareGroupStateRequest, error: ApiError
 ) -> InitializeShareGroupStateResponse:
-    """The whole request failed."""
     return InitializeShareGroupStateResponse(
         results=all_refused(request, PartitionResult, InitializeStateResult, error)
     )

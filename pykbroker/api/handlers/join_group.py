@@ -1,8 +1,10 @@
-"""JoinGroup (key 11): become a member of a group, or join its next generation. Answered when the others have joined too.
+"""JoinGroup (key 11): join a classic group or its next generation. The response waits for the other members.
 
-v1: rebalance timeout beside the session timeout. v4: a new member first gets its id (KIP-394). v5: static members (KIP-345).
-v6: flexible. v7: protocol type in the answer, null protocol name (KIP-559). v8: reason (KIP-800). v9: the leader may be told
-to skip the assignment (KIP-814).
+Versions: v1 adds the rebalance timeout. From v4 on, a new member first receives its member ID (KIP-394). v5 adds static
+membership (KIP-345). v6 is flexible. v7 returns the protocol type and allows a null protocol name (KIP-559). v8 adds
+the reason (KIP-800). v9 can make the leader skip the assignment (KIP-814).
+
+Kafka counterpart: GroupMetadataManager.classicGroupJoin.
 """
 
 from __future__ import annotations
@@ -20,20 +22,19 @@ KNOWN_ID_REQUIRED = 4
 NULL_PROTOCOL_NAME = 7
 SKIP_ASSIGNMENT = 9
 
-MOST_PROTOCOLS = 1000  # that a member may offer, since each join goes through them; clients have one to three
+MAX_PROTOCOLS = 1000  # Per member, because every join iterates over them. Real clients have one to three.
 
 
 def handle(ctx: Context, request: JoinGroupRequest) -> AtOnceOrLater[JoinGroupResponse]:
-    """Raises: ApiError."""
     version = ctx.version
-    if len(request.protocols) > MOST_PROTOCOLS:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"a member offers {MOST_PROTOCOLS} protocols at most")
+    if len(request.protocols) > MAX_PROTOCOLS:
+        raise ApiError(ErrorCode.INVALID_REQUEST, f"A member may list at most {MAX_PROTOCOLS} protocols.")
     command = Join(
         group_id=request.group_id,
         member_id=request.member_id,
         instance_id=request.group_instance_id,
         client_id=ctx.client_id or "",
-        client_host="/" + ctx.connection.peer_host,  # as Java prints an address
+        client_host="/" + ctx.connection.peer_host,  # Java's InetAddress format
         session_timeout_ms=request.session_timeout_ms,
         rebalance_timeout_ms=rebalance_timeout_ms(request),
         protocol_type=request.protocol_type,
@@ -43,16 +44,16 @@ def handle(ctx: Context, request: JoinGroupRequest) -> AtOnceOrLater[JoinGroupRe
         skips_assignment=version >= SKIP_ASSIGNMENT,
         reason=request.reason,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, partial(answer, version))
+    return ctx.ask(ctx.broker.groups, request.group_id, command, partial(build_response, version))
 
 
 def rebalance_timeout_ms(request: JoinGroupRequest) -> int:
-    """Who states none has the session timeout for both, as in version 0; KafkaJS sends 0 for "not stated"."""
-    stated: int = request.rebalance_timeout_ms
-    return stated if stated > 0 else request.session_timeout_ms
+    """Return the rebalance timeout, or the session timeout if there is none, as in v0. KafkaJS sends 0 for none."""
+    timeout_ms: int = request.rebalance_timeout_ms
+    return timeout_ms if timeout_ms > 0 else request.session_timeout_ms
 
 
-def answer(version: int, result: JoinResult) -> JoinGroupResponse:
+def build_response(version: int, result: JoinResult) -> JoinGroupResponse:
     name = result.protocol_name
     return JoinGroupResponse(
         error_code=result.error,
@@ -72,11 +73,10 @@ def answer(version: int, result: JoinResult) -> JoinGroupResponse:
 
 
 def refuse(ctx: Context, request: JoinGroupRequest, error: ApiError) -> JoinGroupResponse:
-    """The whole request failed."""
-    return answer(ctx.version, JoinResult(error.code, request.member_id))
+    return build_response(ctx.version, JoinResult(error.code, request.member_id))
 
 
 def uuid_text(clock: Clock) -> str:
-    """A random UUID in the usual 36 characters."""
+    """Return a random UUID in its 36-character form."""
     digits = random_uuid(clock).hex()
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"

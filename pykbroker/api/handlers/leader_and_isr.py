@@ -1,10 +1,14 @@
-"""LeaderAndIsr (key 4): the controller says which replicas this broker has, and whom they follow.
+"""LeaderAndIsr (key 4): the controller assigns replicas to this broker and names their leaders.
 
-A state in a leader epoch that is known already is answered STALE_CONTROLLER_EPOCH for its partition and changes nothing, as
-by Kafka's brokers. A topic of the same name but with another id is a new one, whose predecessor's deletion this broker has
-missed. What cannot be done for one partition is told in its row, and the others are held: Kafka's controller gives no order
-twice, and takes KAFKA_STORAGE_ERROR for a replica that cannot be used. Served is what Kafka 3.9 sends, also with an
-inter.broker.protocol.version of years ago. v5: topic ids. v6: recovery state (KIP-704). v7: KRaft (KIP-866).
+As in Kafka, a partition state without a newer leader epoch gets STALE_CONTROLLER_EPOCH and changes nothing. A known
+topic name with another topic ID is a new topic, and this broker has missed the deletion of the old one. A partition's
+failure is reported in its own entry and does not affect the others, because Kafka's controller never repeats a request.
+It treats KAFKA_STORAGE_ERROR as an offline replica.
+
+Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v5 adds topic IDs, v6 the
+leader recovery state (KIP-704), and v7 KRaft controllers (KIP-866).
+
+Kafka counterpart: ReplicaManager.becomeLeaderOrFollower.
 """
 
 from __future__ import annotations
@@ -34,57 +38,58 @@ async def handle(ctx: Context, request: LeaderAndIsrRequest) -> LeaderAndIsrResp
     check_names(request)
     broker = ctx.broker
     replicas = broker.replicas
-    anew = {
+    recreated = {
         each.topic_name: bytes(each.topic_id)
         for each in request.topic_states
         if replicas.has_earlier(each.topic_name, bytes(each.topic_id))
     }
     new = [each.topic_name for each in request.topic_states if not replicas.settings.knows(each.topic_name)]
     with asking_store():
-        outdated = {name for name, each in anew.items() if await stored_topic_id(broker.store, name) != each}
-        with asking_store():
-            configs = await topic_configs(broker.store, [*new, *(anew.keys() - outdated)])
-    await check(ctx, request)  # it may have taken long
-    hold: dict[tuple[str, int], HoldReplica] = {}
-    refused: dict[tuple[str, int], ErrorCode] = {}
+        outdated = {
+            name for name, each in recreated.items() if await stored_topic_id(broker.store, name) != each
+        }
+        configs = await topic_configs(broker.store, [*new, *(recreated.keys() - outdated)])
+    await check(ctx, request)  # the epochs may have changed during the wait
+    to_host: dict[tuple[str, int], HoldReplica] = {}
+    errors: dict[tuple[str, int], ErrorCode] = {}
     for topic in request.topic_states:
         name = topic.topic_name
         for state in topic.partition_states:
-            image = image_of(state)
+            image = to_partition_image(state)
             if name in outdated:
-                refused[name, image.index] = ErrorCode.INCONSISTENT_TOPIC_ID
-            elif name in anew or image.leader_epoch > replicas.leader_epoch(name, image.index):
-                hold[name, image.index] = HoldReplica(name, bytes(topic.topic_id), image)
+                errors[name, image.index] = ErrorCode.INCONSISTENT_TOPIC_ID
+            elif name in recreated or image.leader_epoch > replicas.leader_epoch(name, image.index):
+                to_host[name, image.index] = HoldReplica(name, bytes(topic.topic_id), image)
             else:
-                refused[name, image.index] = ErrorCode.STALE_CONTROLLER_EPOCH
-    replicas.follow(Orders(request.controller_epoch, configs, (), tuple(hold.values())))
-    for (name, index), order in hold.items():
-        if replicas.leader_epoch(name, index) < order.partition.leader_epoch:
-            refused[name, index] = ErrorCode.KAFKA_STORAGE_ERROR  # its log cannot be opened
+                errors[name, image.index] = ErrorCode.STALE_CONTROLLER_EPOCH
+    replicas.follow(Orders(request.controller_epoch, configs, (), tuple(to_host.values())))
+    for (name, index), command in to_host.items():
+        if replicas.leader_epoch(name, index) < command.partition.leader_epoch:
+            errors[name, index] = ErrorCode.KAFKA_STORAGE_ERROR  # its log cannot be opened
     for topic in request.topic_states:
         for state in topic.partition_states:
             code = replicas.answer_for_disk(topic.topic_name, state.partition_index)
             if code is not None:
-                refused[topic.topic_name, state.partition_index] = code
-    return LeaderAndIsrResponse(topics=[answer(each, refused) for each in request.topic_states])
+                errors[topic.topic_name, state.partition_index] = code
+    return LeaderAndIsrResponse(topics=[topic_result(each, errors) for each in request.topic_states])
 
 
-def answer(
-    topic: LeaderAndIsrTopicState, refused: Mapping[tuple[str, int], ErrorCode]
+def topic_result(
+    topic: LeaderAndIsrTopicState, errors: Mapping[tuple[str, int], ErrorCode]
 ) -> LeaderAndIsrTopicError:
     return LeaderAndIsrTopicError(
         topic_id=topic.topic_id,
         partition_errors=[
             LeaderAndIsrPartitionError(
                 partition_index=each.partition_index,
-                error_code=refused.get((topic.topic_name, each.partition_index), ErrorCode.NONE),
+                error_code=errors.get((topic.topic_name, each.partition_index), ErrorCode.NONE),
             )
             for each in topic.partition_states
         ],
     )
 
 
-def image_of(state: LeaderAndIsrPartitionState) -> PartitionImage:
+def to_partition_image(state: LeaderAndIsrPartitionState) -> PartitionImage:
     return PartitionImage(
         state.partition_index,
         state.leader,

@@ -1,7 +1,8 @@
-"""LeaveGroup (key 13): members go, by their own will or an administrator's.
+"""LeaveGroup (key 13): remove members from a group, at their own request or an administrator's.
 
-Until v2 one member, whose error is the answer's. v3: many at once, static ones by their instance id alone (KIP-345); each
-has its own error. v4: flexible. v5: reason (KIP-800).
+Versions: up to v2 the request has one member, whose error is the top-level error. v3 takes several members with an
+error for each, and can identify static members by instance ID alone (KIP-345). v4 is flexible. v5 adds the reason
+(KIP-800).
 """
 
 from __future__ import annotations
@@ -13,50 +14,49 @@ from pykbroker.machine.turns import Turns
 from wire.errors import ErrorCode
 from wire.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse, MemberResponse
 
-MANY_MEMBERS = 3
+FIRST_BATCHED = 3
 
 
-AT_ONCE = 1000  # members that leave before the coordinator serves others
+MEMBERS_PER_COMMAND = 1000  # the coordinator handles other requests between two commands
 
 
 async def handle(ctx: Context, request: LeaveGroupRequest) -> LeaveGroupResponse:
     version, groups = ctx.version, ctx.broker.groups
-    members = await ctx.compute(leaving, version, request)
-    left: list[LeftMember] = []
+    members = await ctx.compute(leaving_members, version, request)
+    results: list[LeftMember] = []
     turns = Turns(ctx.broker.clock)
-    for start in range(0, max(len(members), 1), AT_ONCE):
-        some = Leave(request.group_id, members[start : start + AT_ONCE])
-        result = await groups.submit(request.group_id, some)
+    for start in range(0, max(len(members), 1), MEMBERS_PER_COMMAND):
+        command = Leave(request.group_id, members[start : start + MEMBERS_PER_COMMAND])
+        result = await groups.submit(request.group_id, command)
         if result.error:
-            return answer(version, result)
-        left += result.members
+            return build_response(version, result)
+        results += result.members
         await turns.others()
-    return await ctx.compute(answer, version, LeaveResult(ErrorCode.NONE, tuple(left)))
+    return await ctx.compute(build_response, version, LeaveResult(ErrorCode.NONE, tuple(results)))
 
 
-def leaving(version: int, request: LeaveGroupRequest) -> tuple[LeavingMember, ...]:
-    if version < MANY_MEMBERS:
+def leaving_members(version: int, request: LeaveGroupRequest) -> tuple[LeavingMember, ...]:
+    if version < FIRST_BATCHED:
         return (LeavingMember(request.member_id),)
     return tuple(
         LeavingMember(each.member_id, each.group_instance_id, each.reason) for each in request.members
     )
 
 
-def answer(version: int, result: LeaveResult) -> LeaveGroupResponse:
-    if version < MANY_MEMBERS:
-        error = result.error or next((left.error for left in result.members if left.error), result.error)
+def build_response(version: int, result: LeaveResult) -> LeaveGroupResponse:
+    if version < FIRST_BATCHED:
+        error = result.error or next((each.error for each in result.members if each.error), result.error)
         return LeaveGroupResponse(error_code=error)
     return LeaveGroupResponse(
         error_code=result.error,
         members=[
             MemberResponse(
-                member_id=left.member_id, group_instance_id=left.instance_id, error_code=left.error
+                member_id=member.member_id, group_instance_id=member.instance_id, error_code=member.error
             )
-            for left in result.members
+            for member in result.members
         ],
     )
 
 
 def refuse(ctx: Context, _request: LeaveGroupRequest, error: ApiError) -> LeaveGroupResponse:
-    """The whole request failed."""
-    return answer(ctx.version, LeaveResult(error.code))
+    return build_response(ctx.version, LeaveResult(error.code))

@@ -1,9 +1,8 @@
-"""ListConfigResources: what has settings of its own, or may have (KIP-1142).
+"""ListConfigResources (key 74): list the resources that have or can have configs (KIP-1142).
 
-Topics and brokers are told whether or not something is set on them; groups and subscriptions to client metrics, for which
-nothing else stands, only then.
+All topics and brokers are listed. Groups and client metrics subscriptions are listed only if they have a config.
 
-Versions: 0 knows client metrics alone. 1+ asks for kinds of resources.
+Versions: v0 lists only client metrics subscriptions. v1 takes a list of resource types.
 """
 
 from __future__ import annotations
@@ -21,26 +20,26 @@ from wire.messages.list_config_resources import (
     ListConfigResourcesResponse,
 )
 
-FEW = 100
-ENTITIES = {Resource.GROUP: "groups/", Resource.CLIENT_METRICS: "client-metrics/"}
+MAX_INLINE_RESOURCES = 100
+ENTITY_PREFIXES = {Resource.GROUP: "groups/", Resource.CLIENT_METRICS: "client-metrics/"}
 
 
 def handle(ctx: Context, request: ListConfigResourcesRequest) -> AtOnceOrLater[ListConfigResourcesResponse]:
-    wanted: set[int] = (
+    resource_types: set[int] = (
         {Resource.CLIENT_METRICS} if ctx.version == 0 else {*request.resource_types} or {*Resource}
     )
-    if not wanted <= {*Resource}:
+    if not resource_types <= {*Resource}:
         return ListConfigResourcesResponse(error_code=int(ErrorCode.UNSUPPORTED_VERSION))
     image = ctx.broker.metadata.image
-    if len(image.topics) + len(image.configs) > FEW:
-        return ctx.run_in_thread(_answer, image, wanted)
-    return _answer(image, wanted)
+    if len(image.topics) + len(image.configs) > MAX_INLINE_RESOURCES:
+        return ctx.run_in_thread(_build_response, image, resource_types)
+    return _build_response(image, resource_types)
 
 
-def _answer(image: ClusterImage, wanted: set[int]) -> ListConfigResourcesResponse:
+def _build_response(image: ClusterImage, resource_types: set[int]) -> ListConfigResourcesResponse:
     rows = [
         ConfigResource(resource_type=kind, resource_name=name)
-        for kind in sorted(wanted)
+        for kind in sorted(resource_types)
         for name in _names(image, kind)
     ]
     return ListConfigResourcesResponse(config_resources=rows)
@@ -52,5 +51,7 @@ def _names(image: ClusterImage, kind: int) -> Iterator[str]:
     elif kind in (Resource.BROKER, Resource.BROKER_LOGGER):
         yield from map(str, image.brokers)
     else:
-        above = ENTITIES[Resource(kind)]
-        yield from (desanitize(each.removeprefix(above)) for each in image.configs if each.startswith(above))
+        prefix = ENTITY_PREFIXES[Resource(kind)]
+        yield from (
+            desanitize(each.removeprefix(prefix)) for each in image.configs if each.startswith(prefix)
+        )

@@ -1,6 +1,7 @@
-"""ListGroups (key 16): the groups that this broker coordinates.
+"""ListGroups (key 16): list the groups that this broker coordinates.
 
-v3: flexible. v4: filter by state, state in the answer (KIP-518). v5: filter by type, type in the answer (KIP-848).
+Versions: v3 is flexible. v4 adds the group state and a filter for it (KIP-518). v5 does the same for the group type
+(KIP-848).
 """
 
 from __future__ import annotations
@@ -16,25 +17,28 @@ from pykbroker.core.groups.membership import GroupState
 from wire.messages.list_groups import ListedGroup, ListGroupsRequest, ListGroupsResponse
 
 STATES = frozenset(("not_ready", *(state.value.lower() for state in (*ClassicGroupState, *GroupState))))
-FEW = 100  # groups that are listed at once; more of them beside the loop
+FEW = 100  # more are listed in a worker thread
 
 
-def known_only(names: Iterable[str], known: Container[str]) -> tuple[str, ...]:
-    """Names in any case, those that find something; one is left if none does. Every shard goes through them."""
-    found: set[str] = set()
-    other: tuple[str, ...] = ()
+def normalize_filter(names: Iterable[str], known: Container[str]) -> tuple[str, ...]:
+    """Reduce a filter to its known values in lower case, since every coordinator shard iterates over it.
+
+    If no value is known, one unknown value remains, because an empty filter would match everything.
+    """
+    matched: set[str] = set()
+    unknown: tuple[str, ...] = ()
     for name in names:
-        wanted = name.strip().lower()
-        if wanted in known:
-            found.add(wanted)
-        elif not other:
-            other = (wanted,)
-    return tuple(found) or other
+        normalized = name.strip().lower()
+        if normalized in known:
+            matched.add(normalized)
+        elif not unknown:
+            unknown = (normalized,)
+    return tuple(matched) or unknown
 
 
 async def handle(ctx: Context, request: ListGroupsRequest) -> ListGroupsResponse:
-    states = await ctx.compute(known_only, request.states_filter, STATES)
-    command = ListGroups(states, await ctx.compute(known_only, request.types_filter, TYPES.keys()))
+    states = await ctx.compute(normalize_filter, request.states_filter, STATES)
+    command = ListGroups(states, await ctx.compute(normalize_filter, request.types_filter, TYPES.keys()))
     shards = await ctx.broker.groups.submit_to_all(command)
     ctx.is_long = ctx.is_long or sum(map(len, shards)) > FEW
     return await ctx.compute(answer, shards)

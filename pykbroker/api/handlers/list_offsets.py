@@ -1,18 +1,22 @@
-"""ListOffsets: the offset of a point in time, or of a named point, for each partition.
+"""ListOffsets (key 2): look up an offset in each partition, by timestamp or by a special value.
 
-timestamp: ms, then the first readable record that is not older; -1 the end of what can be read, -2 and -4 the start of
-the log, -3 the record with the greatest timestamp, -5 and -6 concern tiered storage, of which there is none. No such
-record: offset -1. A name that the version does not have yet is refused for its partition.
+A timestamp selects the first readable record that is not older, or offset -1 if there is none. The special values are
+-1 (the readable end), -2 and -4 (the log start), -3 (the record with the highest timestamp), and -5 and -6 (tiered
+storage, which is not supported). A value that is newer than the request's version fails with UNSUPPORTED_VERSION.
 
-Replica id -2 is a debugging one, which followers answer, too. By it the controller learns whose log goes on furthest, so the
-end comes with the leader epoch of the last record.
+Followers also accept the debugging replica ID -2. The controller uses it to find the longest log, so the end offset
+then comes with the leader epoch of the last record.
 
-A search by time may take long, so it is made in a task of the request's, in steps, and given up when the client has gone.
+A search by timestamp can be slow, so it runs in steps in the request's task, and stops if the client disconnects.
 
-Versions: 0 gives up to max_num_offsets beginnings of segments, by the time of their files, and knows -1 and -2 alone. 1: one
-offset, by the time of the records (KIP-79). 2 isolation level. 4 leader epoch, in and out (KIP-320). 5:
-OFFSET_NOT_AVAILABLE from a new leader (KIP-207). 7: -3 (KIP-734). 8: -4
-(KIP-405). 9: -5 (KIP-1005). 10 timeout, for tiered reads. 11: -6 (KIP-1023).
+Versions:
+
+- v0 returns up to max_num_offsets segment base offsets by file modification time, and knows only -1 and -2.
+- v1 returns one offset, by record timestamp (KIP-79).
+- v2 adds the isolation level, v4 leader epochs (KIP-320), and v5 OFFSET_NOT_AVAILABLE from a new leader (KIP-207).
+- v7 adds -3 (KIP-734), v8 -4 (KIP-405), v9 -5 (KIP-1005), v10 a timeout for tiered storage, and v11 -6 (KIP-1023).
+
+Kafka counterpart: ReplicaManager.fetchOffset.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ from wire.messages.list_offsets import (
     ListOffsetsTopicResponse,
 )
 
-FIRST_BY_RECORD = 1
+FIRST_WITH_RECORD_TIMESTAMPS = 1
 FIRST_VERSION = {
     LATEST: 0,
     EARLIEST: 0,
@@ -56,127 +60,130 @@ FIRST_VERSION = {
     LATEST_TIERED: 9,
     EARLIEST_PENDING_UPLOAD: 11,
 }
-NEVER = 1 << 15
-CONSUMER, DEBUGGING = -1, -2  # replica ids
+NO_VERSION = 1 << 15
+CONSUMER, DEBUGGING = -1, -2  # replica IDs
 
 
-Searching = list[
-    tuple[ListOffsetsPartitionResponse, Partition, int]
-]  # row that gets the outcome, where to search, timestamp
+PendingSearches = list[tuple[ListOffsetsPartitionResponse, Partition, int]]
+"""The response entry to fill in, the partition and the timestamp of each search."""
 
 
 def handle(ctx: Context, request: ListOffsetsRequest) -> AtOnceOrLater[ListOffsetsResponse]:
     if ctx.is_long:
-        return look_up_many(ctx, request)
-    response, searching = take_at_once(look_up_all(ctx, request))
-    return search(ctx, request, response, searching) if searching else response
+        return handle_large(ctx, request)
+    response, searches = take_at_once(look_up_all(ctx, request))
+    return run_searches(ctx, request, response, searches) if searches else response
 
 
-async def look_up_many(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
-    response, searching = await take_in_turns(ctx.broker.clock, look_up_all(ctx, request))
-    return await search(ctx, request, response, searching)
+async def handle_large(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
+    response, searches = await take_in_turns(ctx.broker.clock, look_up_all(ctx, request))
+    return await run_searches(ctx, request, response, searches)
 
 
-def look_up_all(ctx: Context, request: ListOffsetsRequest) -> Steps[tuple[ListOffsetsResponse, Searching]]:
-    """The response, and what has to be searched for it."""
-    named: Counter[tuple[str, int]] = Counter()
+def look_up_all(
+    ctx: Context, request: ListOffsetsRequest
+) -> Steps[tuple[ListOffsetsResponse, PendingSearches]]:
+    """Return the response, and the timestamp searches that must still complete it."""
+    occurrences: Counter[tuple[str, int]] = Counter()
     for topic in request.topics:
-        for asked in topic.partitions:
-            named[topic.name, asked.partition_index] += 1
+        for requested in topic.partitions:
+            occurrences[topic.name, requested.partition_index] += 1
             yield
     topics = []
-    searching: Searching = []
+    searches: PendingSearches = []
     for topic in request.topics:
         rows = []
-        for asked in topic.partitions:
-            twice = named[topic.name, asked.partition_index] > 1
-            rows.append(look_up(ctx, request, topic.name, asked, twice, searching))
+        for requested in topic.partitions:
+            is_duplicate = occurrences[topic.name, requested.partition_index] > 1
+            rows.append(look_up(ctx, request, topic.name, requested, is_duplicate, searches))
             yield
         topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=rows))
-    return ListOffsetsResponse(topics=topics), searching
+    return ListOffsetsResponse(topics=topics), searches
 
 
 def look_up(
     ctx: Context,
     request: ListOffsetsRequest,
     name: str,
-    asked: ListOffsetsPartition,
-    twice: bool,
-    searching: Searching,
+    requested: ListOffsetsPartition,
+    is_duplicate: bool,
+    searches: PendingSearches,
 ) -> ListOffsetsPartitionResponse:
-    """The row of one partition; without an offset if that has to be searched."""
-    row = ListOffsetsPartitionResponse(partition_index=asked.partition_index)
-    timestamp = asked.timestamp
+    """Return one partition's entry. If its offset needs a search, append that to `searches`."""
+    row = ListOffsetsPartitionResponse(partition_index=requested.partition_index)
+    timestamp = requested.timestamp
     try:
-        if (twice and ctx.version >= FIRST_BY_RECORD) or request.isolation_level not in ISOLATION_LEVELS:
+        if (
+            is_duplicate and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS
+        ) or request.isolation_level not in ISOLATION_LEVELS:
             raise ApiError(ErrorCode.INVALID_REQUEST)
-        if timestamp < 0 and ctx.version < FIRST_VERSION.get(timestamp, NEVER):
+        if timestamp < 0 and ctx.version < FIRST_VERSION.get(timestamp, NO_VERSION):
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-        partition = ctx.broker.replicas.partition(name, asked.partition_index)
+        partition = ctx.broker.replicas.partition(name, requested.partition_index)
         debugging = request.replica_id == DEBUGGING
-        partition.check_leader(asked.current_leader_epoch, followers_too=debugging)
-        if debugging and timestamp == LATEST and ctx.version >= FIRST_BY_RECORD:
+        partition.check_leader(requested.current_leader_epoch, followers_too=debugging)
+        if debugging and timestamp == LATEST and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS:
             row.leader_epoch, row.offset = partition.last_record
             return row
-        if ctx.version < FIRST_BY_RECORD:
-            if asked.max_num_offsets < 0:
+        if ctx.version < FIRST_WITH_RECORD_TIMESTAMPS:
+            if requested.max_num_offsets < 0:
                 raise ApiError(ErrorCode.INVALID_REQUEST)
             now_ms = ctx.broker.clock.now_ms()
-            row.old_style_offsets = segment_offsets(partition, timestamp, asked.max_num_offsets, now_ms)
+            row.old_style_offsets = segment_offsets(partition, timestamp, requested.max_num_offsets, now_ms)
             return row
     except FAILURES as error:
         row.error_code = int(told("ListOffsets", ctx.version, code_of(error)))
         return row
     isolation = isolation_of(request)
-    found = special_offset(partition, timestamp, isolation)
+    result = special_offset(partition, timestamp, isolation)
     if timestamp == LATEST and isolation != READ_ALL and not partition.knows_committed_end:
-        row.error_code = unavailable(ctx)
-    elif found is None:
-        searching.append((row, partition, timestamp))
+        row.error_code = offset_not_available(ctx)
+    elif result is None:
+        searches.append((row, partition, timestamp))
     else:
-        row.timestamp, row.offset, row.leader_epoch = found
+        row.timestamp, row.offset, row.leader_epoch = result
     return row
 
 
 def isolation_of(request: ListOffsetsRequest) -> int:
-    """Only consumers are kept from what is not committed yet. (Kafka: ReplicaManager.fetchOffset)"""
+    """Return the isolation level. Only consumers are limited to committed offsets."""
     return int(request.isolation_level) if request.replica_id == CONSUMER else READ_ALL
 
 
-def unavailable(ctx: Context) -> int:
-    """A new leader does not know yet what is committed, and the client is to ask again."""
+def offset_not_available(ctx: Context) -> int:
+    """Return the retriable error of a new leader that does not know the committed offset yet."""
     return int(told("ListOffsets", ctx.version, ErrorCode.OFFSET_NOT_AVAILABLE))
 
 
-async def search(
-    ctx: Context, request: ListOffsetsRequest, response: ListOffsetsResponse, searching: Searching
+async def run_searches(
+    ctx: Context, request: ListOffsetsRequest, response: ListOffsetsResponse, searches: PendingSearches
 ) -> ListOffsetsResponse:
-    """Fill in the rows whose records have to be searched."""
+    """Run the timestamp searches and fill in their entries."""
     turns = Turns(ctx.broker.clock)
-    for row, partition, timestamp in searching:
+    for row, partition, timestamp in searches:
         await turns.others()
         try:
             if ctx.connection.ended:
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
-            found = await ctx.broker.replicas.searches.run(partition, timestamp)
+            result = await ctx.broker.replicas.searches.run(partition, timestamp)
         except FAILURES as error:
             row.error_code = int(told("ListOffsets", ctx.version, code_of(error)))
             continue
         isolation = isolation_of(request)
-        if found is not None and found.offset < partition.readable_upto(isolation):
-            row.timestamp, row.offset, row.leader_epoch = found
+        if result is not None and result.offset < partition.readable_upto(isolation):
+            row.timestamp, row.offset, row.leader_epoch = result
         elif isolation != READ_ALL and not partition.knows_committed_end:
-            row.error_code = unavailable(ctx)
+            row.error_code = offset_not_available(ctx)
     return response
 
 
-def refused(
-    error: ApiError, _topic: ListOffsetsTopic, asked: ListOffsetsPartition
+def error_row(
+    error: ApiError, _topic: ListOffsetsTopic, requested: ListOffsetsPartition
 ) -> ListOffsetsPartitionResponse:
-    return ListOffsetsPartitionResponse(partition_index=asked.partition_index, error_code=error.code)
+    return ListOffsetsPartitionResponse(partition_index=requested.partition_index, error_code=error.code)
 
 
 def refuse(_ctx: Context, request: ListOffsetsRequest, error: ApiError) -> ListOffsetsResponse:
-    rows = refused_rows(request.topics, lambda topic: topic.partitions, refused, error)
-    topics = [ListOffsetsTopicResponse(name=topic.name, partitions=found) for topic, found in rows]
+    rows = refused_rows(request.topics, lambda topic: topic.partitions, error_row, error)
+    topics = [ListOffsetsTopicResponse(name=topic.name, partitions=partitions) for topic, partitions in rows]
     return ListOffsetsResponse(topics=topics)

@@ -1,5 +1,6 @@
-"""ListPartitionReassignments (key 46): the partitions that are on their way to other brokers, as the controller knows it
-(KIP-455). What does not move, or does not exist, is left out.
+"""ListPartitionReassignments (key 46): list the reassignments in progress (KIP-455). Only the controller handles it.
+
+Partitions that do not exist or are not being reassigned are omitted.
 """
 
 from __future__ import annotations
@@ -24,19 +25,21 @@ def handle(
     if not ctx.broker.controller.active:
         raise ApiError(ErrorCode.NOT_CONTROLLER)
     image = ctx.broker.metadata.image
-    return ctx.run_in_thread(answer, image, request) if ctx.is_long else answer(image, request)
+    return (
+        ctx.run_in_thread(build_response, image, request) if ctx.is_long else build_response(image, request)
+    )
 
 
-def answer(
+def build_response(
     image: ClusterImage, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
-    asked = None
+    requested = None
     if request.topics is not None:
-        asked = places_of((topic.name, topic.partition_indexes) for topic in request.topics)
+        requested = places_of((topic.name, topic.partition_indexes) for topic in request.topics)
     topics = []
-    for name in image.topics if asked is None else dict.fromkeys(topic for topic, _ in asked):
+    for name in image.topics if requested is None else dict.fromkeys(topic for topic, _ in requested):
         topic = image.topics.get(name)
-        moving = [
+        reassignments = [
             OngoingPartitionReassignment(
                 partition_index=each.index,
                 replicas=list(each.replicas),
@@ -44,8 +47,8 @@ def answer(
                 removing_replicas=list(each.removing),
             )
             for each in (topic.partitions if topic else ())
-            if is_moving(each) and (asked is None or (name, each.index) in asked)
+            if is_moving(each) and (requested is None or (name, each.index) in requested)
         ]
-        if moving:
-            topics.append(OngoingTopicReassignment(name=name, partitions=moving))
+        if reassignments:
+            topics.append(OngoingTopicReassignment(name=name, partitions=reassignments))
     return ListPartitionReassignmentsResponse(error_message=None, topics=topics)

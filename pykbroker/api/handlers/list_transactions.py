@@ -1,6 +1,6 @@
-"""ListTransactions (key 66, KIP-664): the transactional ids that this broker coordinates, filtered.
+"""ListTransactions (key 66): list the transactional IDs that this broker coordinates, with filters (KIP-664).
 
-v1: duration (KIP-994). v2: a pattern for the whole transactional id (KIP-1152).
+Versions: v1 adds a duration filter (KIP-994). v2 adds a pattern that must match the whole transactional ID (KIP-1152).
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from wire.messages.list_transactions import (
     TransactionState,
 )
 
-LABELS = {state.label for state in State}
+STATE_NAMES = {state.label for state in State}
 
 
 async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransactionsResponse:
     expression = request.transactional_id_pattern
-    pattern = await ctx.run_in_thread(compiled, expression) if expression else None
+    pattern = await ctx.run_in_thread(compile_pattern, expression) if expression else None
     shards = await ctx.broker.transactions.submit_to_all(ListTransactions())
     now_ms = ctx.broker.clock.now_ms()
     states = await ctx.compute(distinct, request.state_filters)
@@ -37,26 +37,26 @@ async def handle(ctx: Context, request: ListTransactionsRequest) -> ListTransact
     started_ms = (
         range(earliest_ms, now_ms - request.duration_filter) if request.duration_filter >= 0 else None
     )
-    rows = chosen(shards, states, producers, started_ms, pattern)
+    rows = filter_transactions(shards, states, producers, started_ms, pattern)
     return ListTransactionsResponse(
-        unknown_state_filters=await ctx.compute(unknown, states),
+        unknown_state_filters=await ctx.compute(unknown_states, states),
         transaction_states=await take_in_turns(ctx.broker.clock, rows),
     )
 
 
-def unknown(states: Iterable[str]) -> list[str]:
-    return [name for name in states if name not in LABELS]
+def unknown_states(states: Iterable[str]) -> list[str]:
+    return [name for name in states if name not in STATE_NAMES]
 
 
-def chosen(
+def filter_transactions(
     shards: Iterable[Iterable[Transaction]],
     states: Container[str],
     producers: Container[int],
     started_ms: range | None,
     pattern: Pattern | None,
 ) -> Steps[list[TransactionState]]:
-    """Rows of those that the request asks for; what is empty or None asks for all."""
-    found = []
+    """Return an entry for each transaction that passes the filters. An empty or None filter matches everything."""
+    matches = []
     for transactions in shards:
         for each in transactions:
             yield
@@ -71,12 +71,12 @@ def chosen(
                     producer_id=each.producer.id,
                     transaction_state=each.state.label,
                 )
-                found.append(row)
-    return found
+                matches.append(row)
+    return matches
 
 
-def compiled(expression: str) -> Pattern:
-    """Raises: ApiError INVALID_REGULAR_EXPRESSION."""
+def compile_pattern(expression: str) -> Pattern:
+    """Compile the transactional ID pattern, or raise INVALID_REGULAR_EXPRESSION."""
     try:
         return Pattern(expression)
     except ValueError as error:

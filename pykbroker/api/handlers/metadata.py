@@ -1,16 +1,21 @@
-"""Metadata: where the brokers are, which topics there are, who leads their partitions.
+"""Metadata (key 3): return the brokers, and the partitions and leaders of topics.
 
-It answers from one image and waits for nothing, unless a named topic is missing and may be created: then it is created
-first and stands whole in this very answer (Kafka answers LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION and lets the
-client ask again, and so does an emulation).
+The response is built from one metadata image without waiting, unless a requested topic must be auto-created. The topic
+is then created first and is fully described in the same response. Kafka, and an emulation, return LEADER_NOT_AVAILABLE
+or UNKNOWN_TOPIC_OR_PARTITION instead, and the client retries.
 
-What is built for a topic is kept with the image, since clients ask the same again and again. An answer about many topics is
-made beside the loop.
+Each topic's entry is cached, because clients repeat their requests. A response with many topics is built in a worker
+thread.
 
-Versions: 0 knows no null, an empty list is all topics, and unavailable replicas are an error; 1+ null is all, empty is none.
-4+ allow_auto_topic_creation. 5+ offline replicas. 6+ LISTENER_NOT_FOUND (KIP-302: told apart from LEADER_NOT_AVAILABLE).
-7+ leader epochs. 8+ authorized operations (KIP-430); 8-10 of the cluster too. 10+ topic ids (KIP-516), 12+ also to ask by.
-13+ an error code of the whole answer (KIP-1102).
+Versions:
+
+- In v0 an empty list selects all topics, and an unavailable replica is an error. From v1 on, null selects all topics.
+- v4 adds allow_auto_topic_creation, v5 offline replicas, v6 LISTENER_NOT_FOUND (KIP-302), and v7 leader epochs.
+- v8 adds the authorized operations of topics and, up to v10, of the cluster (KIP-430).
+- v10 returns topic IDs (KIP-516), and v12 accepts them in the request.
+- v13 adds a top-level error code (KIP-1102).
+
+Kafka counterpart: KafkaApis.handleTopicMetadataRequest.
 """
 
 from __future__ import annotations
@@ -36,43 +41,43 @@ from wire.messages.metadata import (
 
 ZERO_ID = bytes(16)
 NO_LEADER = -1
-FEW = 100  # topics
+FEW = 100  # more are described in a worker thread
 NO_TOPICS: list[MetadataRequestTopic] = []
-"""What a gate leaves of a request whose topics are all refused: any other empty list asks for all topics in version 0."""
-NEVER = 1 << 15  # a version of which clients know that changes of topics may be refused for a while
+"""The topic list that remains if authorization denies every topic. In v0, any other empty list selects all topics."""
+NO_VERSION = 1 << 15  # no Metadata version knows THROTTLING_QUOTA_EXCEEDED
 
 
 def handle(ctx: Context, request: MetadataRequest) -> AtOnceOrLater[MetadataResponse]:
     image: ClusterImage = ctx.broker.metadata.image
     if len(request.topics or image.topics) > FEW:
         return _look_up_in_thread(ctx, request, image)
-    found = _look_up(ctx, request, image)
-    return _create(ctx, request, found) if isinstance(found, Incomplete) else found
+    result = _look_up(ctx, request, image)
+    return _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
 
 
 async def _look_up_in_thread(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse:
-    found = await ctx.run_in_thread(_look_up, ctx, request, image)
-    return await _create(ctx, request, found) if isinstance(found, Incomplete) else found
+    result = await ctx.run_in_thread(_look_up, ctx, request, image)
+    return await _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
 
 
-class Incomplete(NamedTuple):
-    """missing: to be created, and then in the answer with the others."""
+class PartialResult(NamedTuple):
+    """The topics and errors found so far, and the names of the topics that must be auto-created first."""
 
     topics: list[TopicImage]
     errors: list[MetadataResponseTopic]
     missing: list[str]
 
 
-def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse | Incomplete:
-    """The answer, or what there is of it."""
-    asked = request.topics
-    if asked is None or (ctx.version == 0 and not asked and asked is not NO_TOPICS):
-        return _answer(ctx, request, image, image.topics.values(), ())
+def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse | PartialResult:
+    """Return the response, or the partial result if topics must be auto-created."""
+    requested = request.topics
+    if requested is None or (ctx.version == 0 and not requested and requested is not NO_TOPICS):
+        return _build_response(ctx, request, image, image.topics.values(), ())
     topics: list[TopicImage] = []
     errors: list[MetadataResponseTopic] = []
     missing: list[str] = []
     pending_error = ctx.broker.config.behavior.auto_creation_error
-    for name, topic_id in _wanted(ctx, asked):
+    for name, topic_id in _distinct_topics(ctx, requested):
         if topic_id == ZERO_ID:
             topic = image.topics.get(name)
             if topic is None:
@@ -88,29 +93,29 @@ def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> Met
                 continue
         topics.append(topic)
     if not missing:
-        return _answer(ctx, request, image, topics, errors)
+        return _build_response(ctx, request, image, topics, errors)
     if request.allow_auto_topic_creation:
         if ctx.broker.config.boolean("auto.create.topics.enable"):
-            return Incomplete(topics, errors, missing)
+            return PartialResult(topics, errors, missing)
         ctx.broker.controller.topic_auto_creation.tell(missing)
     errors.extend(_error(_missing_code(name), name) for name in missing)
-    return _answer(ctx, request, image, topics, errors)
+    return _build_response(ctx, request, image, topics, errors)
 
 
 def refuse(ctx: Context, request: MetadataRequest, error: ApiError) -> MetadataResponse:
-    """The answer to a request that failed as a whole: below version 13 only topics carry a code."""
-    asked = request.topics or ()
+    """Report the error for each topic too, because only v13 and later have a top-level error code."""
+    requested = request.topics or ()
     topics = [
         _error(error.code, each.name if ctx.version >= 12 else each.name or "", each.topic_id)
-        for each in asked
+        for each in requested
     ]
     return MetadataResponse(topics=topics, error_code=int(error.code))
 
 
-def _wanted(ctx: Context, asked: Iterable[MetadataRequestTopic]) -> Iterable[tuple[str, bytes]]:
-    """(name, id) of each topic asked for, once each. Raises: INVALID_REQUEST."""
-    wanted: dict[tuple[str, bytes], None] = {}
-    for each in asked:
+def _distinct_topics(ctx: Context, requested: Iterable[MetadataRequestTopic]) -> Iterable[tuple[str, bytes]]:
+    """Return the distinct (name, topic ID) pairs of the request. Raise INVALID_REQUEST for an invalid entry."""
+    topics: dict[tuple[str, bytes], None] = {}
+    for each in requested:
         name, topic_id = each.name, each.topic_id
         if ctx.version < 12:
             if name is None:
@@ -120,19 +125,19 @@ def _wanted(ctx: Context, asked: Iterable[MetadataRequestTopic]) -> Iterable[tup
             if topic_id != ZERO_ID:
                 raise ApiError(
                     ErrorCode.INVALID_REQUEST,
-                    f"Topic IDs are not supported in requests for version {ctx.version}; ask with version 12 or later.",
+                    f"Topic IDs are not supported in requests for version {ctx.version}; use version 12 or later.",
                 )
         elif name is None and topic_id == ZERO_ID:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Neither topic name nor topic id was specified.")
-        wanted[name or "", topic_id] = None
-    return wanted
+        topics[name or "", topic_id] = None
+    return topics
 
 
-async def _create(ctx: Context, request: MetadataRequest, found: Incomplete) -> MetadataResponse:
-    topics, errors, missing = found
-    refused = await ctx.broker.controller.topic_auto_creation.create(missing)
+async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialResult) -> MetadataResponse:
+    topics, errors, missing = result
+    creation_errors = await ctx.broker.controller.topic_auto_creation.create(missing)
     image: ClusterImage = ctx.broker.metadata.image
-    charge = ctx.changes_topics(told_since=NEVER)
+    charge = ctx.changes_topics(told_since=NO_VERSION)
     pending_error = ErrorCode(ctx.broker.config.behavior.auto_creation_error)
     for name in missing:
         topic = image.topics.get(name)
@@ -143,11 +148,11 @@ async def _create(ctx: Context, request: MetadataRequest, found: Incomplete) -> 
             else:
                 topics.append(topic)
         else:
-            code = refused.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            code = creation_errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             errors.append(_error(told("Metadata", ctx.version, code), name))
     if len(topics) + len(errors) > FEW:
-        return await ctx.run_in_thread(_answer, ctx, request, image, topics, errors)
-    return _answer(ctx, request, image, topics, errors)
+        return await ctx.run_in_thread(_build_response, ctx, request, image, topics, errors)
+    return _build_response(ctx, request, image, topics, errors)
 
 
 def _missing_code(name: str) -> ErrorCode:
@@ -162,14 +167,14 @@ def _error(code: ErrorCode, name: str | None, topic_id: bytes = ZERO_ID) -> Meta
     )
 
 
-def _answer(
+def _build_response(
     ctx: Context,
     request: MetadataRequest,
     image: ClusterImage,
     topics: Iterable[TopicImage],
     errors: Iterable[MetadataResponseTopic],
 ) -> MetadataResponse:
-    brokers, reachable = _brokers(ctx, image)
+    brokers, reachable = _broker_rows(ctx, image)
     variant = (reachable, ctx.version == 0, ctx.version >= 6)
     parts = ctx.broker.metadata.parts
     built = []
@@ -177,7 +182,7 @@ def _answer(
         key = (topic.name, variant)
         part = parts.get(key)
         if part is None or part[0] is not topic or part[1] is not image.brokers:
-            part = parts[key] = (topic, image.brokers, _topic(image, topic, *variant))
+            part = parts[key] = (topic, image.brokers, _topic_row(image, topic, *variant))
         built.append(part[2])
     built.extend(errors)
     response = MetadataResponse(
@@ -192,8 +197,8 @@ def _answer(
     return response
 
 
-def _brokers(ctx: Context, image: ClusterImage) -> tuple[list[MetadataResponseBroker], frozenset[int]]:
-    """Rows of the brokers that have this client's listener, and their ids. The connection keeps them."""
+def _broker_rows(ctx: Context, image: ClusterImage) -> tuple[list[MetadataResponseBroker], frozenset[int]]:
+    """Return the entries and IDs of the brokers that have this client's listener. They are cached in the context."""
     if ctx.reached is None or ctx.reached[0] is not image.brokers:
         rows = []
         for broker in image.brokers.values():
@@ -206,8 +211,8 @@ def _brokers(ctx: Context, image: ClusterImage) -> tuple[list[MetadataResponseBr
 
 
 def _with_operations(topic: MetadataResponseTopic) -> MetadataResponseTopic:
-    """A copy: the built part is shared with answers that were not asked for the operations."""
-    if topic.name is None:  # an unknown id
+    """Return a copy of the cached entry with the authorized operations set."""
+    if topic.name is None:  # an unknown topic ID
         return topic
     return MetadataResponseTopic(
         error_code=topic.error_code,
@@ -219,15 +224,19 @@ def _with_operations(topic: MetadataResponseTopic) -> MetadataResponseTopic:
     )
 
 
-def _topic(
-    image: ClusterImage, topic: TopicImage, reachable: frozenset[int], version_0: bool, tells_listener: bool
+def _topic_row(
+    image: ClusterImage,
+    topic: TopicImage,
+    reachable: frozenset[int],
+    version_0: bool,
+    has_listener_error: bool,
 ) -> MetadataResponseTopic:
-    """One topic as this client may see it. reachable: brokers that have the client's listener."""
+    """Build a topic's entry. `reachable` are the brokers that have the client's listener."""
     partitions = []
     for each in topic.partitions:
         replicas, isr, leader, code = each.replicas, each.isr, each.leader, ErrorCode.NONE
         if leader not in reachable:
-            missing_listener = tells_listener and leader in image.brokers
+            missing_listener = has_listener_error and leader in image.brokers
             code = ErrorCode.LISTENER_NOT_FOUND if missing_listener else ErrorCode.LEADER_NOT_AVAILABLE
             leader = NO_LEADER
         if version_0:

@@ -1,8 +1,10 @@
-"""OffsetCommit (key 8): how far a group has come.
+"""OffsetCommit (key 8): commit a group's offsets.
 
-v0: kept as znodes (znode_offsets.py). v1: generation and member id, a commit time of the client's. v2-4: a
-retention of the client's. v6: leader epoch (KIP-320). v7: static members. v8: flexible. v9: members of consumer groups, with
-their epoch; GROUP_ID_NOT_FOUND for a member of an unknown group (KIP-848). v10: topics by id, UNKNOWN_TOPIC_ID.
+Versions: v0 stores the offsets in znodes (znode_offsets.py). v1 adds the generation, the member ID and a commit
+timestamp. v2 to v4 have a retention time. v6 adds the leader epoch (KIP-320), and v7 static membership. v8 is flexible.
+v9 adds member epochs, and GROUP_ID_NOT_FOUND for a member of an unknown group (KIP-848). v10 uses topic IDs.
+
+Kafka counterpart: OffsetMetadataManager.commitOffset.
 """
 
 from __future__ import annotations
@@ -21,72 +23,72 @@ from wire.messages.offset_commit import (
     OffsetCommitResponseTopic,
 )
 
-IN_THE_STORE = 0
-MEMBER_EPOCHS = 9
-BY_TOPIC_ID = 10
+ZNODE_VERSION = 0
+FIRST_WITH_MEMBER_EPOCHS = 9
+FIRST_WITH_TOPIC_IDS = 10
 
 
 def handle(ctx: Context, request: OffsetCommitRequest) -> AtOnceOrLater[OffsetCommitResponse]:
     if ctx.is_long:
-        return commit_many(ctx, request)
-    asked = resolve(ctx, request, ctx.version >= BY_TOPIC_ID)
-    if not asked.offsets:
-        return answer(request, asked.codes)
-    if ctx.version == IN_THE_STORE:
-        return store(ctx, request, asked)
+        return handle_large(ctx, request)
+    commit = resolve(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    if not commit.offsets:
+        return build_response(request, commit.codes)
+    if ctx.version == ZNODE_VERSION:
+        return commit_to_znodes(ctx, request, commit)
     return ctx.ask(
         ctx.broker.groups,
         request.group_id,
-        command_of(ctx, request, asked.offsets),
-        lambda result: answer(request, asked.answered(client_codes(ctx, result))),
+        to_command(ctx, request, commit.offsets),
+        lambda result: build_response(request, commit.answered(translate_result(ctx, result))),
     )
 
 
-async def commit_many(ctx: Context, request: OffsetCommitRequest) -> OffsetCommitResponse:
-    asked = await ctx.run_in_thread(resolve, ctx, request, ctx.version >= BY_TOPIC_ID)
-    if asked.offsets and ctx.version == IN_THE_STORE:
-        return await store(ctx, request, asked)
-    if asked.offsets:
-        command = command_of(ctx, request, asked.offsets)
+async def handle_large(ctx: Context, request: OffsetCommitRequest) -> OffsetCommitResponse:
+    commit = await ctx.run_in_thread(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    if commit.offsets and ctx.version == ZNODE_VERSION:
+        return await commit_to_znodes(ctx, request, commit)
+    if commit.offsets:
+        command = to_command(ctx, request, commit.offsets)
         result = await ctx.broker.groups.submit(request.group_id, command)
-        await ctx.run_in_thread(asked.answered, client_codes(ctx, result))
-    return await ctx.run_in_thread(answer, request, asked.codes)
+        await ctx.run_in_thread(commit.answered, translate_result(ctx, result))
+    return await ctx.run_in_thread(build_response, request, commit.codes)
 
 
-def client_codes(ctx: Context, result: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
+def translate_result(ctx: Context, result: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:
     """Translate the coordinator's result into the error codes of this request version and Kafka release."""
     if result is ErrorCode.GROUP_ID_NOT_FOUND:
         result = ErrorCode(ctx.broker.config.behavior.unknown_group_commit_error)
     return told_each("OffsetCommit", ctx.version, result)
 
 
-def command_of(ctx: Context, request: OffsetCommitRequest, wanted: list[OffsetToCommit]) -> CommitOffsets:
+def to_command(ctx: Context, request: OffsetCommitRequest, offsets: list[OffsetToCommit]) -> CommitOffsets:
     return CommitOffsets(
         group_id=request.group_id,
         member_id=request.member_id,
         instance_id=request.group_instance_id,
         generation=request.generation_id_or_member_epoch,
-        offsets=tuple(wanted),
+        offsets=tuple(offsets),
         retention_ms=request.retention_time_ms,
-        knows_epochs=ctx.version >= MEMBER_EPOCHS,
+        knows_epochs=ctx.version >= FIRST_WITH_MEMBER_EPOCHS,
     )
 
 
-async def store(
-    ctx: Context, request: OffsetCommitRequest, asked: OffsetCommitQuestion
+async def commit_to_znodes(
+    ctx: Context, request: OffsetCommitRequest, commit: OffsetCommitQuestion
 ) -> OffsetCommitResponse:
     from pykbroker.server.coordinators.znode_offsets import StoreOffsets
 
     offsets = StoreOffsets(ctx.broker.store, ctx.broker.groups.rules)
     with asking_store():
-        results = [await offsets.commit(request.group_id, each) for each in asked.offsets]
-    return answer(request, asked.answered(results))
+        results = [await offsets.commit(request.group_id, each) for each in commit.offsets]
+    return build_response(request, commit.answered(results))
 
 
-def answer(request: OffsetCommitRequest, codes: Codes) -> OffsetCommitResponse:
+def build_response(request: OffsetCommitRequest, codes: Codes) -> OffsetCommitResponse:
     topics = rows(request, codes, OffsetCommitResponseTopic, OffsetCommitResponsePartition)
     return OffsetCommitResponse(topics=topics)
 
 
 def refuse(ctx: Context, request: OffsetCommitRequest, error: ApiError) -> OffsetCommitResponse:
-    return answer(request, refused(ctx, request, ctx.version >= BY_TOPIC_ID, error.code))
+    return build_response(request, refused(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code))

@@ -1,4 +1,4 @@
-"""OffsetDelete (key 47, KIP-496): forget what a group has committed for partitions of topics that it no longer reads."""
+"""OffsetDelete (key 47): delete a group's committed offsets for topics that it no longer subscribes to (KIP-496)."""
 
 from __future__ import annotations
 
@@ -20,38 +20,44 @@ from wire.messages.offset_delete import (
 
 
 async def handle(ctx: Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse:
-    wanted = await ctx.compute(known, ctx.broker.metadata.image, request)
-    command = DeleteOffsets(request.group_id, tuple((name, tuple(found)) for name, found in wanted.items()))
+    partitions = await ctx.compute(existing_partitions, ctx.broker.metadata.image, request)
+    command = DeleteOffsets(
+        request.group_id, tuple((name, tuple(indexes)) for name, indexes in partitions.items())
+    )
     result = await ctx.broker.groups.submit(request.group_id, command)
     if isinstance(result, ErrorCode):
         return OffsetDeleteResponse(error_code=result)
-    return await ctx.compute(answer, request, wanted, dict(zip(wanted, result, strict=True)))
+    return await ctx.compute(build_response, request, partitions, dict(zip(partitions, result, strict=True)))
 
 
 KnownPartitions = dict[str, dict[int, None]]
-"""Partitions that there are, of each topic that has one in the request."""
+"""The request's partitions that exist, by topic."""
 
 
-def known(image: ClusterImage, request: OffsetDeleteRequest) -> KnownPartitions:
-    found: KnownPartitions = {}
+def existing_partitions(image: ClusterImage, request: OffsetDeleteRequest) -> KnownPartitions:
+    partitions: KnownPartitions = {}
     for topic in request.topics:
         for each in topic.partitions:
             if image.partition(topic.name, each.partition_index) is not None:
-                found.setdefault(topic.name, {})[each.partition_index] = None
-    return found
+                partitions.setdefault(topic.name, {})[each.partition_index] = None
+    return partitions
 
 
-def answer(
-    request: OffsetDeleteRequest, wanted: KnownPartitions, codes: Mapping[str, ErrorCode]
+def build_response(
+    request: OffsetDeleteRequest, partitions: KnownPartitions, codes: Mapping[str, ErrorCode]
 ) -> OffsetDeleteResponse:
     def code_of(topic: str, index: int) -> ErrorCode:
-        return codes[topic] if index in wanted.get(topic, ()) else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        return codes[topic] if index in partitions.get(topic, ()) else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
-    return OffsetDeleteResponse(topics=[row(topic, partial(code_of, topic.name)) for topic in request.topics])
+    return OffsetDeleteResponse(
+        topics=[topic_row(topic, partial(code_of, topic.name)) for topic in request.topics]
+    )
 
 
-def row(topic: OffsetDeleteRequestTopic, code_of: Callable[[int], ErrorCode]) -> OffsetDeleteResponseTopic:
-    """code_of: by the partition's index."""
+def topic_row(
+    topic: OffsetDeleteRequestTopic, code_of: Callable[[int], ErrorCode]
+) -> OffsetDeleteResponseTopic:
+    """Build a topic's entry. `code_of` returns the error code for a partition index."""
     return OffsetDeleteResponseTopic(
         name=topic.name,
         partitions=[
@@ -64,7 +70,7 @@ def row(topic: OffsetDeleteRequestTopic, code_of: Callable[[int], ErrorCode]) ->
 
 
 def refuse(_ctx: Context, request: OffsetDeleteRequest, error: ApiError) -> OffsetDeleteResponse:
-    """Nothing of the request is done, because of the group or because of its topics."""
+    """Report a topic authorization error for each partition, and any other error for the whole request."""
     if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return OffsetDeleteResponse(error_code=error.code)
-    return OffsetDeleteResponse(topics=[row(topic, lambda _: error.code) for topic in request.topics])
+    return OffsetDeleteResponse(topics=[topic_row(topic, lambda _: error.code) for topic in request.topics])

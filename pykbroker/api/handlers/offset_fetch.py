@@ -1,9 +1,15 @@
-"""OffsetFetch (key 9): how far groups have come; -1 where nothing was committed.
+"""OffsetFetch (key 9): return the committed offsets of groups, or -1 where there is none.
 
-v0: read from znodes (znode_offsets.py). v2: null topics ask for all; an error of the group has a field of its
-own, before that it stands at each partition. v5: leader epoch. v6: flexible. v7: require_stable asks not to be told offsets
-that a transaction may still replace (KIP-447). v8: many groups (KIP-709).
-v9: member id and epoch of who reads, which only consumer groups look at (KIP-848). v10: topics by id, UNKNOWN_TOPIC_ID.
+Versions:
+
+- v0 reads the offsets from znodes (znode_offsets.py).
+- From v2 on, a null topic list selects all topics, and a group error has its own field instead of each partition's.
+- v5 adds the leader epoch. v6 is flexible.
+- v7 adds require_stable, which withholds offsets that an open transaction may replace (KIP-447).
+- v8 takes several groups (KIP-709).
+- v9 adds the member ID and epoch, which only consumer groups check (KIP-848). v10 uses topic IDs.
+
+Kafka counterpart: OffsetMetadataManager.fetchOffsets.
 """
 
 from __future__ import annotations
@@ -36,48 +42,48 @@ from wire.messages.offset_fetch import (
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
-IN_THE_STORE = 0
-GROUP_ERROR = 2
-MANY_GROUPS = 8
-BY_TOPIC_ID = 10
-AT_ONCE = 1000  # partitions
+ZNODE_VERSION = 0
+FIRST_WITH_GROUP_ERROR = 2
+FIRST_BATCHED = 8
+FIRST_WITH_TOPIC_IDS = 10
+PARTITIONS_PER_CHUNK = 1000
 
 Topics = Sequence[OffsetFetchRequestTopics]
 
 
 async def handle(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
-    if ctx.version == IN_THE_STORE:
-        return await from_store(ctx, request)
-    if ctx.version < MANY_GROUPS:
-        return await one_group(ctx, request)
-    by_id = ctx.version >= BY_TOPIC_ID
+    if ctx.version == ZNODE_VERSION:
+        return await fetch_from_znodes(ctx, request)
+    if ctx.version < FIRST_BATCHED:
+        return await fetch_single_group(ctx, request)
+    by_id = ctx.version >= FIRST_WITH_TOPIC_IDS
     groups = []
     turns = Turns(ctx.broker.clock)
-    for asked in request.groups:
+    for group in request.groups:
         await turns.others()
         try:
-            await check_member(ctx, asked)
-            found = await (by_ids if by_id else by_names)(
-                ctx, asked.group_id, asked.topics, request.require_stable
+            await check_member(ctx, group)
+            topics = await (fetch_by_id if by_id else fetch_by_name)(
+                ctx, group.group_id, group.topics, request.require_stable
             )
         except ApiError as error:
             code = told("OffsetFetch", ctx.version, error.code)
-            groups.append(OffsetFetchResponseGroup(group_id=asked.group_id, error_code=code))
+            groups.append(OffsetFetchResponseGroup(group_id=group.group_id, error_code=code))
         else:
-            groups.append(OffsetFetchResponseGroup(group_id=asked.group_id, topics=found))
+            groups.append(OffsetFetchResponseGroup(group_id=group.group_id, topics=topics))
     return OffsetFetchResponse(groups=groups)
 
 
-async def check_member(ctx: Context, asked: OffsetFetchRequestGroup) -> None:
-    """Raises: ApiError. A broker that does not coordinate the group cannot tell, and has its offsets told all the same."""
+async def check_member(ctx: Context, group: OffsetFetchRequestGroup) -> None:
+    """Validate the member ID and epoch, or raise ApiError. Only the coordinator can, so other brokers skip the check."""
     groups = ctx.broker.groups
-    if (asked.member_id is None and asked.member_epoch < 0) or groups.partition_for(asked.group_id) < 0:
+    if (group.member_id is None and group.member_epoch < 0) or groups.partition_for(group.group_id) < 0:
         return
-    command = CheckMember(asked.group_id, asked.member_id or "", asked.member_epoch)
+    command = CheckMember(group.group_id, group.member_id or "", group.member_epoch)
     try:
-        error = await groups.submit(asked.group_id, command)
-    except ApiError as found:
-        if found.code is not ErrorCode.NOT_COORDINATOR:
+        error = await groups.submit(group.group_id, command)
+    except ApiError as failure:
+        if failure.code is not ErrorCode.NOT_COORDINATOR:
             raise
         return
     if error is not ErrorCode.NONE:
@@ -85,110 +91,119 @@ async def check_member(ctx: Context, asked: OffsetFetchRequestGroup) -> None:
 
 
 async def fetch(
-    ctx: Context, group_id: str, topics: Sequence[OffsetFetchRequestTopic] | Topics | None, stable: bool
+    ctx: Context,
+    group_id: str,
+    topics: Sequence[OffsetFetchRequestTopic] | Topics | None,
+    require_stable: bool,
 ) -> list[FetchedOffset]:
-    """topics: as in the request, with names; None for all."""
+    """Fetch the offsets of the named topics, or of all topics if `topics` is None."""
     if topics is None:
-        return await offset_fetches.fetch(ctx, FetchOffsets(group_id, None, stable))
-    return await fetch_some(ctx, group_id, ((each.name, each.partition_indexes) for each in topics), stable)
+        return await offset_fetches.fetch(ctx, FetchOffsets(group_id, None, require_stable))
+    return await fetch_in_chunks(
+        ctx, group_id, ((each.name, each.partition_indexes) for each in topics), require_stable
+    )
 
 
-async def fetch_some(
-    ctx: Context, group_id: str, topics: Iterable[tuple[str, Sequence[int]]], stable: bool
+async def fetch_in_chunks(
+    ctx: Context, group_id: str, topics: Iterable[tuple[str, Sequence[int]]], require_stable: bool
 ) -> list[FetchedOffset]:
-    """In the order asked for. The coordinator is asked for some thousand partitions at a time."""
-    found: list[FetchedOffset] = []
+    """Fetch the offsets in request order, with one coordinator command per chunk."""
+    fetched: list[FetchedOffset] = []
     turns = Turns(ctx.broker.clock)
-    for wanted in portions(topics):
+    for requested in split_into_chunks(topics):
         await turns.others()
-        found += await offset_fetches.fetch(ctx, FetchOffsets(group_id, wanted, stable))
-    return found
+        fetched += await offset_fetches.fetch(ctx, FetchOffsets(group_id, requested, require_stable))
+    return fetched
 
 
-def portions(
+def split_into_chunks(
     topics: Iterable[tuple[str, Sequence[int]]],
 ) -> Iterator[tuple[tuple[str, tuple[int, ...]], ...]]:
-    """At least one: also who asks for nothing is told whether this is the coordinator."""
-    held: list[tuple[str, tuple[int, ...]]] = []
+    """Split the partitions into chunks, at least one, so that an empty request gets coordinator errors too."""
+    chunk: list[tuple[str, tuple[int, ...]]] = []
     count = 0
     for name, indexes in topics:
-        for at in range(0, len(indexes), AT_ONCE):
-            some = tuple(indexes[at : at + AT_ONCE])
-            if count + len(some) > AT_ONCE:
-                yield tuple(held)
-                held, count = [], 0
-            held.append((name, some))
-            count += len(some)
-    yield tuple(held)
+        for at in range(0, len(indexes), PARTITIONS_PER_CHUNK):
+            indexes_slice = tuple(indexes[at : at + PARTITIONS_PER_CHUNK])
+            if count + len(indexes_slice) > PARTITIONS_PER_CHUNK:
+                yield tuple(chunk)
+                chunk, count = [], 0
+            chunk.append((name, indexes_slice))
+            count += len(indexes_slice)
+    yield tuple(chunk)
 
 
-async def compute(ctx: Context, rows: int, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-    """Beside the loop only if one group has very many rows: a long request may name a hundred thousand groups instead."""
-    return await ctx.compute(work, *arguments) if rows > AT_ONCE else work(*arguments)
+async def offload_if_many(
+    ctx: Context, rows: int, work: Callable[[*Arguments], T], *arguments: *Arguments
+) -> T:
+    """Use a worker thread only for a group with many entries, because a large request may have 100,000 small groups."""
+    return await ctx.compute(work, *arguments) if rows > PARTITIONS_PER_CHUNK else work(*arguments)
 
 
-async def by_names(
-    ctx: Context, group_id: str, topics: Topics | None, stable: bool
+async def fetch_by_name(
+    ctx: Context, group_id: str, topics: Topics | None, require_stable: bool
 ) -> list[OffsetFetchResponseTopics]:
-    found = await fetch(ctx, group_id, topics, stable)
-    return await compute(ctx, len(found), rows_by_name, found)
+    fetched = await fetch(ctx, group_id, topics, require_stable)
+    return await offload_if_many(ctx, len(fetched), rows_by_name, fetched)
 
 
-def rows_by_name(found: list[FetchedOffset]) -> list[OffsetFetchResponseTopics]:
+def rows_by_name(fetched: list[FetchedOffset]) -> list[OffsetFetchResponseTopics]:
     return [
-        OffsetFetchResponseTopics(name=name, partitions=[partition(each) for each in offsets])
-        for name, offsets in by_topic(found)
+        OffsetFetchResponseTopics(name=name, partitions=[partition_row(each) for each in offsets])
+        for name, offsets in by_topic(fetched)
     ]
 
 
-async def by_ids(
-    ctx: Context, group_id: str, topics: Topics | None, stable: bool
+async def fetch_by_id(
+    ctx: Context, group_id: str, topics: Topics | None, require_stable: bool
 ) -> list[OffsetFetchResponseTopics]:
-    """Topics that are gone have no id to be named by: asked for, they are unknown; in "all", they are left out."""
+    """Fetch offsets by topic ID. A deleted topic gets UNKNOWN_TOPIC_ID if it was requested, and is omitted otherwise."""
     image = ctx.broker.metadata.image
     if topics is None:
-        found = await fetch(ctx, group_id, None, stable)
+        fetched = await fetch(ctx, group_id, None, require_stable)
         return [
             OffsetFetchResponseTopics(
-                topic_id=image.topics[name].topic_id, partitions=[partition(each) for each in offsets]
+                topic_id=image.topics[name].topic_id, partitions=[partition_row(each) for each in offsets]
             )
-            for name, offsets in by_topic(found)
+            for name, offsets in by_topic(fetched)
             if name in image.topics
         ]
-    names, wanted = await compute(ctx, len(topics), named, image, topics)
-    found = await fetch_some(ctx, group_id, wanted, stable)
-    return await compute(ctx, len(topics) + len(found), rows_by_id, names, topics, found)
+    names, requested = await offload_if_many(ctx, len(topics), resolve_names, image, topics)
+    fetched = await fetch_in_chunks(ctx, group_id, requested, require_stable)
+    return await offload_if_many(ctx, len(topics) + len(fetched), rows_by_id, names, topics, fetched)
 
 
-def named(image: ClusterImage, topics: Topics) -> tuple[list[str | None], list[tuple[str, Sequence[int]]]]:
-    """The name of each topic, and the partitions of those that have one."""
+def resolve_names(
+    image: ClusterImage, topics: Topics
+) -> tuple[list[str | None], list[tuple[str, Sequence[int]]]]:
+    """Return each topic's name (None for an unknown ID), and the requested partitions of the known topics."""
     names = [image.topic_names.get(topic.topic_id) for topic in topics]
     return names, [(name, topic.partition_indexes) for name, topic in zip(names, topics, strict=True) if name]
 
 
 def rows_by_id(
-    names: list[str | None], topics: Topics, found: list[FetchedOffset]
+    names: list[str | None], topics: Topics, fetched: list[FetchedOffset]
 ) -> list[OffsetFetchResponseTopics]:
-    rows = iter(found)
-    answers = []
+    rows = iter(fetched)
+    topic_rows = []
     for name, topic in zip(names, topics, strict=True):
         if name is None:
-            partitions = [unknown(index, ErrorCode.UNKNOWN_TOPIC_ID) for index in topic.partition_indexes]
+            partitions = [error_row(index, ErrorCode.UNKNOWN_TOPIC_ID) for index in topic.partition_indexes]
         else:
-            partitions = [partition(next(rows)) for _ in topic.partition_indexes]
-        answers.append(OffsetFetchResponseTopics(topic_id=topic.topic_id, partitions=partitions))
-    return answers
+            partitions = [partition_row(next(rows)) for _ in topic.partition_indexes]
+        topic_rows.append(OffsetFetchResponseTopics(topic_id=topic.topic_id, partitions=partitions))
+    return topic_rows
 
 
-def by_topic(found: list[FetchedOffset]) -> list[tuple[str, list[FetchedOffset]]]:
-    """In the order in which they came."""
+def by_topic(fetched: list[FetchedOffset]) -> list[tuple[str, list[FetchedOffset]]]:
+    """Group the offsets by topic, keeping their order."""
     topics: dict[str, list[FetchedOffset]] = {}
-    for each in found:
+    for each in fetched:
         topics.setdefault(each.topic, []).append(each)
     return list(topics.items())
 
 
-def partition(each: FetchedOffset) -> OffsetFetchResponsePartitions:
+def partition_row(each: FetchedOffset) -> OffsetFetchResponsePartitions:
     return OffsetFetchResponsePartitions(
         partition_index=each.partition,
         committed_offset=each.offset,
@@ -198,7 +213,7 @@ def partition(each: FetchedOffset) -> OffsetFetchResponsePartitions:
     )
 
 
-def unknown(index: int, error: ErrorCode) -> OffsetFetchResponsePartitions:
+def error_row(index: int, error: ErrorCode) -> OffsetFetchResponsePartitions:
     return OffsetFetchResponsePartitions(
         partition_index=index,
         committed_offset=NO_OFFSET,
@@ -208,25 +223,25 @@ def unknown(index: int, error: ErrorCode) -> OffsetFetchResponsePartitions:
     )
 
 
-# --- one group, v0 to v7 ----------------------------------------------------------------------------------------------
+# Requests for a single group: v0 to v7.
 
 
-async def one_group(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
+async def fetch_single_group(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
     return await ctx.compute(
-        old_answer, await fetch(ctx, request.group_id, request.topics, request.require_stable)
+        single_group_response, await fetch(ctx, request.group_id, request.topics, request.require_stable)
     )
 
 
-def old_answer(found: list[FetchedOffset]) -> OffsetFetchResponse:
+def single_group_response(fetched: list[FetchedOffset]) -> OffsetFetchResponse:
     return OffsetFetchResponse(
         topics=[
-            OffsetFetchResponseTopic(name=name, partitions=[old_partition(each) for each in offsets])
-            for name, offsets in by_topic(found)
+            OffsetFetchResponseTopic(name=name, partitions=[single_group_row(each) for each in offsets])
+            for name, offsets in by_topic(fetched)
         ]
     )
 
 
-def old_partition(each: FetchedOffset, error: ErrorCode = ErrorCode.NONE) -> OffsetFetchResponsePartition:
+def single_group_row(each: FetchedOffset, error: ErrorCode = ErrorCode.NONE) -> OffsetFetchResponsePartition:
     return OffsetFetchResponsePartition(
         partition_index=each.partition,
         committed_offset=each.offset,
@@ -236,7 +251,7 @@ def old_partition(each: FetchedOffset, error: ErrorCode = ErrorCode.NONE) -> Off
     )
 
 
-async def from_store(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
+async def fetch_from_znodes(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse:
     from pykbroker.server.coordinators.znode_offsets import StoreOffsets
 
     image = ctx.broker.metadata.image
@@ -247,40 +262,42 @@ async def from_store(ctx: Context, request: OffsetFetchRequest) -> OffsetFetchRe
         rows = []
         for index in topic.partition_indexes:
             await turns.others()
-            known = image.partition(topic.name, index) is not None
+            exists = image.partition(topic.name, index) is not None
             with asking_store():
-                offset = await offsets.fetch(request.group_id, topic.name, index) if known else None
+                offset = await offsets.fetch(request.group_id, topic.name, index) if exists else None
             if offset is None:
-                # Clients of that time take it for "nothing committed".
-                row = old_partition(FetchedOffset(topic.name, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+                # v0 clients read this error as "no committed offset".
+                row = single_group_row(FetchedOffset(topic.name, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             else:
-                row = old_partition(FetchedOffset(topic.name, index, offset))
+                row = single_group_row(FetchedOffset(topic.name, index, offset))
             rows.append(row)
         topics.append(OffsetFetchResponseTopic(name=topic.name, partitions=rows))
     return OffsetFetchResponse(topics=topics)
 
 
 def refuse(ctx: Context, request: OffsetFetchRequest, error: ApiError) -> OffsetFetchResponse:
-    """Nothing of the request is served, because of its groups or because of its topics. Who asked for all topics has named
-    none at which the code could stand: then it is the group's."""
-    of_topics = error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    if ctx.version >= MANY_GROUPS:
+    """Report a topic authorization error for each named partition, and any other error for the group.
+
+    Before v2, every error is reported per partition.
+    """
+    is_topic_error = error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    if ctx.version >= FIRST_BATCHED:
         return OffsetFetchResponse(
             groups=[
-                OffsetFetchResponseGroup(group_id=each.group_id, topics=refused(each.topics, error.code))
-                if of_topics and each.topics is not None
+                OffsetFetchResponseGroup(group_id=each.group_id, topics=error_topics(each.topics, error.code))
+                if is_topic_error and each.topics is not None
                 else OffsetFetchResponseGroup(group_id=each.group_id, error_code=error.code)
                 for each in request.groups
             ]
         )
-    if request.topics is None or (ctx.version >= GROUP_ERROR and not of_topics):
+    if request.topics is None or (ctx.version >= FIRST_WITH_GROUP_ERROR and not is_topic_error):
         return OffsetFetchResponse(error_code=error.code)
     return OffsetFetchResponse(
         topics=[
             OffsetFetchResponseTopic(
                 name=topic.name,
                 partitions=[
-                    old_partition(FetchedOffset(topic.name, index), error.code)
+                    single_group_row(FetchedOffset(topic.name, index), error.code)
                     for index in topic.partition_indexes
                 ],
             )
@@ -289,12 +306,12 @@ def refuse(ctx: Context, request: OffsetFetchRequest, error: ApiError) -> Offset
     )
 
 
-def refused(topics: Topics, code: ErrorCode) -> list[OffsetFetchResponseTopics]:
+def error_topics(topics: Topics, code: ErrorCode) -> list[OffsetFetchResponseTopics]:
     return [
         OffsetFetchResponseTopics(
             name=topic.name,
             topic_id=topic.topic_id,
-            partitions=[unknown(index, code) for index in topic.partition_indexes],
+            partitions=[error_row(index, code) for index in topic.partition_indexes],
         )
         for topic in topics
     ]

@@ -1,8 +1,12 @@
-"""OffsetForLeaderEpoch: where the records of a leader epoch end, so that a reader finds where its log parts from ours.
+"""OffsetForLeaderEpoch (key 23): return where a leader epoch ends, to detect log divergence (KIP-101).
 
-Answers the greatest epoch in the log that is not above the one asked for, and the offset behind its last record; -1 and
--1 if the log knows none. Versions: 1 tells that epoch (KIP-279). 2 current leader epoch (KIP-320). 3 replica id, a
-claim without effect. 4 flexible.
+The result is the log's highest epoch that does not exceed the requested one, and the offset after that epoch's last
+record. Both are -1 if the log has no such epoch.
+
+Versions: v1 returns the epoch (KIP-279). v2 adds the current leader epoch (KIP-320). v3 adds a replica ID, which is
+ignored. v4 is flexible.
+
+Kafka counterpart: Partition.lastOffsetForLeaderEpoch.
 """
 
 from __future__ import annotations
@@ -23,32 +27,35 @@ from wire.messages.offset_for_leader_epoch import (
 
 
 def handle(ctx: Context, request: OffsetForLeaderEpochRequest) -> AtOnceOrLater[OffsetForLeaderEpochResponse]:
-    return serve_rows(ctx, request.topics, lambda topic: topic.partitions, partial(look_up, ctx), answer)
+    return serve_rows(
+        ctx, request.topics, lambda topic: topic.partitions, partial(look_up, ctx), build_response
+    )
 
 
-def answer(rows: Rows[OffsetForLeaderTopic, EpochEndOffset]) -> OffsetForLeaderEpochResponse:
-    topics = [OffsetForLeaderTopicResult(topic=topic.topic, partitions=found) for topic, found in rows]
+def build_response(rows: Rows[OffsetForLeaderTopic, EpochEndOffset]) -> OffsetForLeaderEpochResponse:
+    topics = [
+        OffsetForLeaderTopicResult(topic=topic.topic, partitions=partitions) for topic, partitions in rows
+    ]
     return OffsetForLeaderEpochResponse(topics=topics)
 
 
-def look_up(ctx: Context, topic: OffsetForLeaderTopic, asked: OffsetForLeaderPartition) -> EpochEndOffset:
-    """The row of one partition."""
+def look_up(ctx: Context, topic: OffsetForLeaderTopic, requested: OffsetForLeaderPartition) -> EpochEndOffset:
     try:
-        partition = ctx.broker.replicas.partition(topic.topic, asked.partition)
-        partition.check_leader(asked.current_leader_epoch)
-        epoch, end_offset = partition.epoch_end_offset(asked.leader_epoch)
+        partition = ctx.broker.replicas.partition(topic.topic, requested.partition)
+        partition.check_leader(requested.current_leader_epoch)
+        epoch, end_offset = partition.epoch_end_offset(requested.leader_epoch)
     except FAILURES as error:
-        return refused(error, topic, asked)
-    return EpochEndOffset(partition=asked.partition, leader_epoch=epoch, end_offset=end_offset)
+        return error_row(error, topic, requested)
+    return EpochEndOffset(partition=requested.partition, leader_epoch=epoch, end_offset=end_offset)
 
 
-def refused(
-    error: ApiError | OSError, _topic: OffsetForLeaderTopic, asked: OffsetForLeaderPartition
+def error_row(
+    error: ApiError | OSError, _topic: OffsetForLeaderTopic, requested: OffsetForLeaderPartition
 ) -> EpochEndOffset:
-    return EpochEndOffset(partition=asked.partition, error_code=code_of(error))
+    return EpochEndOffset(partition=requested.partition, error_code=code_of(error))
 
 
 def refuse(
     _ctx: Context, request: OffsetForLeaderEpochRequest, error: ApiError
 ) -> OffsetForLeaderEpochResponse:
-    return answer(refused_rows(request.topics, lambda topic: topic.partitions, refused, error))
+    return build_response(refused_rows(request.topics, lambda topic: topic.partitions, error_row, error))

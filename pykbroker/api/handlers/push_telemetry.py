@@ -1,6 +1,6 @@
-"""PushTelemetry: a client's metrics, which /metrics then tells (KIP-714).
+"""PushTelemetry (key 72): receive a client's metrics, which the broker exposes at /metrics (KIP-714).
 
-(Kafka: ClientMetricsManager.processPushTelemetryRequest)
+Kafka counterpart: ClientMetricsManager.processPushTelemetryRequest.
 """
 
 from __future__ import annotations
@@ -14,13 +14,16 @@ from wire.messages.push_telemetry import PushTelemetryRequest, PushTelemetryResp
 from wire.records.batch import Codec, CorruptBatch
 from wire.records.compression import TooLarge, decompress
 
-NOBODYS = bytes(16), bytes(15) + b"\1"  # ids that no client has
+RESERVED_IDS = bytes(16), bytes(15) + b"\1"  # never assigned to a client
 
 
 async def handle(ctx: Context, request: PushTelemetryRequest) -> PushTelemetryResponse:
     telemetry, clock = receiver(ctx), ctx.broker.clock
-    if request.client_instance_id in NOBODYS:
-        raise ApiError(ErrorCode.INVALID_REQUEST, "the client has not asked for an id")
+    if request.client_instance_id in RESERVED_IDS:
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST,
+            "Invalid client instance ID; request one with GetTelemetrySubscriptions.",
+        )
     client = await client_of(ctx, telemetry, request.client_instance_id)
     now_ms = clock.monotonic_ms()
     client.push(now_ms, request.subscription_id, request.compression_type, request.terminating)
@@ -28,21 +31,21 @@ async def handle(ctx: Context, request: PushTelemetryRequest) -> PushTelemetryRe
         raise too_large(telemetry.most_bytes)
     if request.metrics:
         points = await ctx.run_in_thread(
-            read, request.compression_type, request.metrics, telemetry.most_bytes
+            decode_metrics, request.compression_type, request.metrics, telemetry.most_bytes
         )
         telemetry.pushed.take(client.id, client.about, points, now_ms, now_ms + client.silence_ms)
     return PushTelemetryResponse()
 
 
-def read(codec: int, data: bytes, most_bytes: int) -> list[Point]:
-    """Raises: ApiError TELEMETRY_TOO_LARGE, INVALID_RECORD."""
+def decode_metrics(codec: int, data: bytes, max_bytes: int) -> list[Point]:
+    """Decompress and parse the metrics, or raise TELEMETRY_TOO_LARGE or INVALID_RECORD."""
     try:
-        return points_of(bytes(decompress(Codec(codec), data, most_bytes)))
+        return points_of(bytes(decompress(Codec(codec), data, max_bytes)))
     except TooLarge:
-        raise too_large(most_bytes) from None
+        raise too_large(max_bytes) from None
     except (CorruptBatch, Malformed) as error:
-        raise ApiError(ErrorCode.INVALID_RECORD, f"the metrics cannot be read: {error}") from None
+        raise ApiError(ErrorCode.INVALID_RECORD, f"The metrics are malformed: {error}") from None
 
 
-def too_large(most_bytes: int) -> ApiError:
-    return ApiError(ErrorCode.TELEMETRY_TOO_LARGE, f"telemetry.max.bytes={most_bytes} are the most")
+def too_large(max_bytes: int) -> ApiError:
+    return ApiError(ErrorCode.TELEMETRY_TOO_LARGE, f"The metrics exceed telemetry.max.bytes={max_bytes}.")

@@ -1,4 +1,4 @@
-"""ReadShareGroupState (key 84): the leader of partitions asks what a share group has done with them (KIP-932)."""
+"""ReadShareGroupState (key 84): a partition leader loads the delivery state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from wire.messages.read_share_group_state import (
 
 
 async def handle(ctx: Context, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse:
-    rows = await ask_each(ctx, request, command, row, ReadResult, ReadStateResult)
+    rows = await ask_each(ctx, request, to_command, partition_result, ReadResult, ReadStateResult)
     return ReadShareGroupStateResponse(results=rows)
 
 
-def command(key: ShareKey, asked: PartitionData) -> ReadState:
-    return ReadState(key, asked.leader_epoch)
+def to_command(key: ShareKey, partition: PartitionData) -> ReadState:
+    return ReadState(key, partition.leader_epoch)
 
 
-def row(index: int, result: ReadResult) -> PartitionResult:
+def partition_result(index: int, result: ReadResult) -> PartitionResult:
     return PartitionResult(
         partition=index,
         state_epoch=result.epoch,
@@ -42,5 +42,4 @@ def row(index: int, result: ReadResult) -> PartitionResult:
 def refuse(
     _ctx: Context, request: ReadShareGroupStateRequest, error: ApiError
 ) -> ReadShareGroupStateResponse:
-    """The whole request failed."""
     return ReadShareGroupStateResponse(results=all_refused(request, PartitionResult, ReadStateResult, error))

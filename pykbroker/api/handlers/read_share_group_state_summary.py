@@ -1,4 +1,4 @@
-"""ReadShareGroupStateSummary (key 87): where a share group stands, without what became of each record (KIP-932)."""
+"""ReadShareGroupStateSummary (key 87): return the start offsets of share partitions, without per-record state (KIP-932)."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from wire.messages.read_share_group_state_summary import (
 async def handle(
     ctx: Context, request: ReadShareGroupStateSummaryRequest
 ) -> ReadShareGroupStateSummaryResponse:
-    rows = await ask_each(ctx, request, command, row, Summary, ReadStateSummaryResult)
+    rows = await ask_each(ctx, request, to_command, partition_result, Summary, ReadStateSummaryResult)
     return ReadShareGroupStateSummaryResponse(results=rows)
 
 
-def command(key: ShareKey, _asked: PartitionData) -> Summarize:
+def to_command(key: ShareKey, _partition: PartitionData) -> Summarize:
     return Summarize(key)
 
 
-def row(index: int, result: Summary) -> PartitionResult:
+def partition_result(index: int, result: Summary) -> PartitionResult:
     return PartitionResult(
         partition=index,
         state_epoch=result.epoch,
@@ -41,7 +41,6 @@ def row(index: int, result: Summary) -> PartitionResult:
 def refuse(
     _ctx: Context, request: ReadShareGroupStateSummaryRequest, error: ApiError
 ) -> ReadShareGroupStateSummaryResponse:
-    """The whole request failed."""
     return ReadShareGroupStateSummaryResponse(
         results=all_refused(request, PartitionResult, ReadStateSummaryResult, error)
     )

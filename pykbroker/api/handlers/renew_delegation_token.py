@@ -1,4 +1,4 @@
-"""RenewDelegationToken: a token holds for longer, to the end of its life at most (KIP-48)."""
+"""RenewDelegationToken (key 39): extend a token's expiry time, at most to its maximum lifetime (KIP-48)."""
 
 from __future__ import annotations
 

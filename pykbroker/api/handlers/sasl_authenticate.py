@@ -1,7 +1,8 @@
-"""SaslAuthenticate: one message of a login.
+"""SaslAuthenticate (key 36): exchange one SASL token.
 
-A login itself is served by `pykbroker.api.login`, a wrong password included. Here it comes from whoever is not about to log
-in; see sasl_handshake.py. v1: the answer says how long the login counts (KIP-368). v2: flexible.
+api/login.py handles the request during authentication. This handler sees it only at other times, and rejects it.
+
+Versions: v1 returns the session lifetime (KIP-368). v2 is flexible.
 """
 
 from __future__ import annotations
@@ -13,5 +14,7 @@ from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthent
 
 
 def handle(ctx: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
-    """Raises: ApiError."""
-    raise ApiError(ErrorCode.ILLEGAL_SASL_STATE, "a login begins with SaslHandshake, where there are logins")
+    raise ApiError(
+        ErrorCode.ILLEGAL_SASL_STATE,
+        "SaslAuthenticate is valid only after a SaslHandshake on a SASL listener.",
+    )

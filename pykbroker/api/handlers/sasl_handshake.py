@@ -1,11 +1,12 @@
-"""SaslHandshake: which login mechanism will be used.
+"""SaslHandshake (key 17): select a SASL mechanism.
 
-Here it comes from whoever has no need to log in: his listener has no logins, or he is logged in for as long as he likes. A
-login itself is served by `pykbroker.api.login`. The version says how the mechanism's messages follow: v0 bare, v1 in
-SaslAuthenticate (KIP-152).
+api/login.py handles the request during authentication. This handler sees it only if the listener does not use SASL or
+the client is already authenticated, and rejects it.
 
-Clients print the list of mechanisms with such an error, and nothing else. So it says what helps if there are none, in parts
-that librdkafka does not cut.
+With this error, clients print only the list of mechanisms. So on a listener without SASL that list contains advice, in
+pieces short enough that librdkafka does not truncate them.
+
+Versions: after v0 the SASL tokens follow raw, and after v1 in SaslAuthenticate requests (KIP-152).
 """
 
 from __future__ import annotations
@@ -17,18 +18,20 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 
 
 def handle(ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
-    answer = SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
+    response = SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
     listener = ctx.connection.listener
     protocol = protocol_on(ctx.broker.config, listener)
     if not protocol.startswith("SASL_"):
-        reason = f"listener {listener} has no logins; a client needs security.protocol={protocol} there"
+        reason = f"listener {listener} does not use SASL; a client needs security.protocol={protocol} there"
         ctx.complain(
-            ctx.connection, f"{ctx.connection.peer} wants to log in by {request.mechanism[:40]!r}", reason
+            ctx.connection,
+            f"Rejected a SaslHandshake for {request.mechanism[:40]!r} from {ctx.connection.peer}",
+            reason,
         )
         if ctx.broker.config.behavior.explains_missing_sasl:
-            answer.mechanisms = [
+            response.mechanisms = [
                 "none",
-                " since this port has no logins",
+                " since this port has no SASL",
                 f" so set security.protocol={protocol}",
             ]
-    return answer
+    return response

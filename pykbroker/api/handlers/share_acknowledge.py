@@ -1,6 +1,10 @@
-"""ShareAcknowledge (key 79): a member of a share group says what became of records that it was given (KIP-932).
+"""ShareAcknowledge (key 79): a share group member accepts, releases or rejects acquired records (KIP-932).
 
-The answer comes when that is durable: whoever leads the partition next knows it, too. v2: locks are renewed (KIP-1222).
+The response is sent once the acknowledgements are durable, so they survive a leader change.
+
+Versions: v2 can renew acquisition locks (KIP-1222).
+
+Kafka counterpart: SharePartitionManager.acknowledge.
 """
 
 from __future__ import annotations
@@ -26,22 +30,24 @@ from wire.messages.share_acknowledge import (
 
 
 async def handle(ctx: Context, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse:
-    """Raises: ApiError."""
     check_served(ctx)
-    who = sharer(request.group_id, request.member_id)
-    leader = ctx.broker.sharing.leader
+    member = sharer(request.group_id, request.member_id)
+    manager = ctx.broker.sharing.leader
     epoch = request.share_session_epoch
     if epoch == BEGIN:
-        raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH, "only a ShareFetch begins a session")
-    leader.sessions.go_on(who, epoch)
+        raise ApiError(
+            ErrorCode.INVALID_SHARE_SESSION_EPOCH,
+            "ShareAcknowledge cannot open a share session (epoch 0); send a ShareFetch first.",
+        )
+    manager.sessions.go_on(member, epoch)
     may_read = ctx.allowed_topics(AclOperation.READ)
-    codes = await acknowledge(ctx, who, request.topics, request.is_renew_ack, may_read)
+    codes = await acknowledge(ctx, member, request.topics, request.is_renew_ack, may_read)
     if epoch == END:
-        await leader.end_session(who)
-    return answer(ctx, codes, leader.settings(who.group_id).lock_ms)
+        await manager.end_session(member)
+    return build_response(ctx, codes, manager.settings(member.group_id).lock_ms)
 
 
-def answer(
+def build_response(
     ctx: Context, codes: Mapping[TopicIdPartition, ErrorCode], lock_ms: int
 ) -> ShareAcknowledgeResponse:
     names = ctx.broker.metadata.image.topic_names
@@ -67,9 +73,8 @@ def answer(
 
 
 def refuse(ctx: Context, request: ShareAcknowledgeRequest, error: ApiError) -> ShareAcknowledgeResponse:
-    """Nothing of the request is served."""
     if error.code not in OF_PARTITIONS:
         return ShareAcknowledgeResponse(
             error_code=error.code, error_message=error.message or error.code.meaning
         )
-    return answer(ctx, dict.fromkeys(places_of(request.topics), error.code), 0)
+    return build_response(ctx, dict.fromkeys(places_of(request.topics), error.code), 0)

@@ -1,9 +1,11 @@
-"""ShareFetch (key 78): records for a member of a share group, which holds them from then on (KIP-932).
+"""ShareFetch (key 78): acquire records for a share group member (KIP-932).
 
-A request may say what became of the records of the one before; that is done first, so that what is released can be given out
-at once. A fetch that finds fewer than min_bytes waits for what is written and for what comes back, max_wait_ms at most.
+The request may also acknowledge earlier records. That happens first, so that released records can be delivered again at
+once. With fewer than min_bytes, the fetch waits for new or released records, at most for max_wait_ms.
 
-v2: no more than max_records records, if the member wants it so (KIP-1206); locks are renewed (KIP-1222).
+Versions: v2 can make max_records a strict limit (KIP-1206), and can renew acquisition locks (KIP-1222).
+
+Kafka counterpart: SharePartitionManager.fetchMessages and DelayedShareFetch.
 """
 
 from __future__ import annotations
@@ -36,64 +38,70 @@ from wire.messages.share_fetch import (
     ShareFetchResponse,
 )
 
-BY_RECORDS = 1  # acquire mode: max_records is meant strictly
+RECORD_LIMIT_MODE = 1  # the acquire mode in which max_records is strict
 
 
 async def handle(ctx: Context, request: ShareFetchRequest) -> ShareFetchResponse:
-    """Raises: ApiError."""
     check_served(ctx)
-    who = sharer(request.group_id, request.member_id)
-    leader = ctx.broker.sharing.leader
+    member = sharer(request.group_id, request.member_id)
+    manager = ctx.broker.sharing.leader
     if request.is_renew_ack and any(
         (request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms)
     ):
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
-            "who renews locks wants no records: bytes, records and wait have to be 0",
+            "A request that renews locks must set max_bytes, min_bytes, max_records and max_wait_ms to 0.",
         )
-    epoch, named = request.share_session_epoch, places_of(request.topics)
-    says_something = any(
+    epoch, partitions_in_request = request.share_session_epoch, places_of(request.topics)
+    has_acknowledgements = any(
         each.acknowledgement_batches for topic in request.topics for each in topic.partitions
     )
     if epoch == BEGIN:
-        if says_something:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "who begins a session holds no records")
-        session = await begin(ctx, request, named)
+        if has_acknowledgements:
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST, "A request that opens a share session cannot acknowledge records."
+            )
+        session = await open_session(ctx, request, partitions_in_request)
     else:
         forgotten = [
             (bytes(topic.topic_id), index)
             for topic in request.forgotten_topics_data
             for index in topic.partitions
         ]
-        session = leader.sessions.go_on(who, epoch, named, forgotten)
+        session = manager.sessions.go_on(member, epoch, partitions_in_request, forgotten)
     may_read = ctx.allowed_topics(AclOperation.READ)
     codes: Mapping[TopicIdPartition, ErrorCode] = {}
-    if says_something:
-        codes = await acknowledge(ctx, who, request.topics, request.is_renew_ack, may_read)
+    if has_acknowledgements:
+        codes = await acknowledge(ctx, member, request.topics, request.is_renew_ack, may_read)
     rows: dict[TopicIdPartition, PartitionData] = {}
     if epoch == END:
-        await leader.end_session(who)
+        await manager.end_session(member)
     elif not request.is_renew_ack:
-        rows = await Fetching(ctx, request, session, may_read).rows()
+        rows = await DelayedShareFetch(ctx, request, session, may_read).rows()
     for (topic_id, index), code in codes.items():
         row = rows.setdefault((topic_id, index), PartitionData(partition_index=index, records=b""))
         row.acknowledge_error_code = code
         row.acknowledge_error_message = code.meaning if code else None
-    return answer(ctx, rows, leader.settings(who.group_id).lock_ms)
+    return build_response(ctx, rows, manager.settings(member.group_id).lock_ms)
 
 
-async def begin(ctx: Context, request: ShareFetchRequest, named: Sequence[TopicIdPartition]) -> ShareSession:
-    """Who finds no room for a session is to wait as long as for records, or he would ask without a pause."""
-    who = sharer(request.group_id, request.member_id)
+async def open_session(
+    ctx: Context, request: ShareFetchRequest, partitions_in_request: Sequence[TopicIdPartition]
+) -> ShareSession:
+    """Open a share session. If the cache is full, delay the error by max_wait_ms so that the client does not spin."""
+    member = sharer(request.group_id, request.member_id)
     try:
-        return ctx.broker.sharing.leader.begin_session(who, named, ctx.connection)
+        return ctx.broker.sharing.leader.begin_session(member, partitions_in_request, ctx.connection)
     except ApiError:
         await trio.sleep(max(0, request.max_wait_ms) / 1000)
         raise
 
 
-class Fetching:
-    """One fetch: it looks at the partitions of its session until there is enough. may_read: as `Context.allowed_topics`."""
+class DelayedShareFetch:
+    """One fetch, which polls its session's partitions until they have enough records.
+
+    `may_read` is the result of `Context.topic_authorizer`.
+    """
 
     def __init__(
         self,
@@ -103,161 +111,163 @@ class Fetching:
         may_read: Callable[[str], bool] | None,
     ) -> None:
         self._ctx = ctx
-        self._leader = ctx.broker.sharing.leader
+        self._manager = ctx.broker.sharing.leader
         self._group_id = request.group_id or ""
         self._may_read = may_read
         self._session = session
-        self._places = session.turn()
-        self._seen: set[TopicIdPartition] = set()  # partitions that had their turn when it was looked last
+        self._partitions = session.turn()
+        self._visited: set[TopicIdPartition] = set()  # the partitions that the last attempt reached
         if ctx.cost is not None:
             ctx.cost.begin_fetch(request, False)
         self._max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
         self._min_bytes = min(request.min_bytes, self._max_bytes)
         self._max_wait_ms = request.max_wait_ms
-        self._wish = Wish(
+        self._acquire_request = Wish(
             request.member_id or "",
             request.max_records,
-            request.share_acquire_mode == BY_RECORDS,
+            request.share_acquire_mode == RECORD_LIMIT_MODE,
             max(1, request.batch_size),
         )
-        self._isolation = self._leader.isolation(self._group_id)
+        self._isolation = self._manager.isolation(self._group_id)
         self._errors: dict[TopicIdPartition, ErrorCode] = {}
 
     async def rows(self) -> dict[TopicIdPartition, PartitionData]:
-        """Of partitions that have records or an error, and of those that the member has asked for the first time."""
+        """Return the entries of the partitions that have records or an error, or that are new in the session."""
         if self._max_wait_ms <= 0:
             self._min_bytes = 0
-        found = await self._look()
-        if not found and not self._is_over:
-            found = await self._wait()
-        for place, code in self._errors.items():
-            found[place] = refused(self._ctx, place, code)
-        for place in self._session.unheard & self._seen - found.keys():
-            found[place] = PartitionData(partition_index=place[1], records=b"")
-        self._session.unheard -= found.keys()
-        return found
+        rows = await self._try_acquire()
+        if not rows and not self._cannot_wait:
+            rows = await self._wait()
+        for key, code in self._errors.items():
+            rows[key] = error_row(self._ctx, key, code)
+        for key in self._session.unheard & self._visited - rows.keys():
+            rows[key] = PartitionData(partition_index=key[1], records=b"")
+        self._session.unheard -= rows.keys()
+        return rows
 
     @property
-    def _is_over(self) -> bool:
-        """Whether waiting makes no sense: nobody would bring anything, or the member has to go elsewhere."""
+    def _cannot_wait(self) -> bool:
+        """Whether waiting is pointless, because no records can arrive or the member must go to another leader."""
         return (
             self._max_wait_ms <= 0
-            or self._wish.most <= 0
-            or len(self._errors) >= len(self._places)
+            or self._acquire_request.most <= 0
+            or len(self._errors) >= len(self._partitions)
             or any(code in LEADER_ERRORS for code in self._errors.values())
         )
 
     async def _wait(self) -> dict[TopicIdPartition, PartitionData]:
         ctx = self._ctx
-        partitions = [each.partition for _, each in await self._opened()]
+        partitions = [each.partition for _, each in await self._open_partitions()]
         waiter = FetchWaiter(partitions, 1, ctx.broker.fetches.awakening, self._isolation)
         watched: set[OpenPartition] = set()
-        with ExitStack() as undo:
-            undo.callback(waiter.close)
+        with ExitStack() as cleanup:
+            cleanup.callback(waiter.close)
             ctx.connection.when_ended(waiter.wake)
             with trio.move_on_after(self._max_wait_ms / 1000):
                 while not ctx.connection.ended:
-                    found = await self._look(partial(self._watch, watched, undo, waiter))
-                    if found or self._is_over:
-                        return found
+                    rows = await self._try_acquire(partial(self._watch, watched, cleanup, waiter))
+                    if rows or self._cannot_wait:
+                        return rows
                     await waiter.wait()
                     waiter.rearm(1)
             if ctx.connection.ended:
                 return {}
-            waiter.wake()  # in line with the others, for thousands may have come, and be due, at once
+            waiter.wake()  # Wake up through the queue, because thousands of fetches may time out at once.
             await waiter.wait()
             self._min_bytes = 0
-            return await self._look()
+            return await self._try_acquire()
 
     def _watch(
-        self, watched: set[OpenPartition], undo: ExitStack, waiter: FetchWaiter, opened: OpenPartition
+        self, watched: set[OpenPartition], cleanup: ExitStack, waiter: FetchWaiter, opened: OpenPartition
     ) -> None:
-        """It may come to have records, or to be closed and opened again."""
+        """Wake the waiter when the share partition has records again, or is closed."""
         if opened not in watched:
             watched.add(opened)
             opened.wakers[waiter.wake] = None
-            undo.callback(opened.wakers.pop, waiter.wake, None)
+            cleanup.callback(opened.wakers.pop, waiter.wake, None)
 
-    async def _opened(self) -> list[tuple[TopicIdPartition, OpenPartition]]:
-        """Partitions that this broker leads; the others have their errors."""
+    async def _open_partitions(self) -> list[tuple[TopicIdPartition, OpenPartition]]:
+        """Return the share partitions that this broker leads, and record errors for the others."""
         names = self._ctx.broker.metadata.image.topic_names
         turns = Turns(self._ctx.broker.clock)
-        found = []
+        opened = []
         self._errors.clear()
-        for place in self._places:
+        for key in self._partitions:
             await turns.others()
-            name = names.get(place[0])
+            name = names.get(key[0])
             if name is not None and self._may_read is not None and not self._may_read(name):
-                self._errors[place] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+                self._errors[key] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
                 continue
             try:
-                found.append((place, self._leader.find(self._group_id, place)))
+                opened.append((key, self._manager.find(self._group_id, key)))
             except FAILURES as error:
-                self._errors[place] = code_of(error)
-        return found
+                self._errors[key] = code_of(error)
+        return opened
 
-    async def _look(
+    async def _try_acquire(
         self, watch: Callable[[OpenPartition], None] | None = None
     ) -> dict[TopicIdPartition, PartitionData]:
-        """Take what there is, if it is enough. watch: is called with each partition before it is looked at."""
-        opened = await self._opened()
+        """Acquire the available records if there are enough. `watch` is called for each partition before it is checked."""
+        opened = await self._open_partitions()
         if watch is not None:
             for _, each in opened:
                 watch(each)
-        if (self._min_bytes > 1 or self._ctx.cost is not None) and not await self._is_enough(opened):
+        if (self._min_bytes > 1 or self._ctx.cost is not None) and not await self._has_enough_bytes(opened):
             return {}
         turns = Turns(self._ctx.broker.clock)
-        self._seen.clear()
-        found: dict[TopicIdPartition, PartitionData] = {}
-        left_bytes, left = self._max_bytes, self._wish.most
-        for place, each in opened:
-            if left <= 0 or left_bytes <= 0:
+        self._visited.clear()
+        rows: dict[TopicIdPartition, PartitionData] = {}
+        remaining_bytes, remaining_records = self._max_bytes, self._acquire_request.most
+        for key, each in opened:
+            if remaining_records <= 0 or remaining_bytes <= 0:
                 break
             await turns.others()
-            self._seen.add(place)
-            wish = self._wish._replace(most=left)
+            self._visited.add(key)
+            acquire_request = self._acquire_request._replace(most=remaining_records)
             try:
-                records, handed = self._leader.take(each, wish, left_bytes, self._isolation)
+                records, acquired = self._manager.take(
+                    each, acquire_request, remaining_bytes, self._isolation
+                )
             except FAILURES as error:
-                self._errors[place] = code_of(error)
+                self._errors[key] = code_of(error)
                 continue
-            if handed:
-                left_bytes -= len(records)
-                left -= sum(last - first + 1 for first, last, _ in handed)
-                found[place] = PartitionData(
-                    partition_index=place[1],
+            if acquired:
+                remaining_bytes -= len(records)
+                remaining_records -= sum(last - first + 1 for first, last, _ in acquired)
+                rows[key] = PartitionData(
+                    partition_index=key[1],
                     records=records,
                     acquired_records=[
                         AcquiredRecords(first_offset=first, last_offset=last, delivery_count=count)
-                        for first, last, count in handed
+                        for first, last, count in acquired
                     ],
                 )
-        if found and self._ctx.cost is not None:
-            self._ctx.cost.took(self._max_bytes - left_bytes)
-        return found
+        if rows and self._ctx.cost is not None:
+            self._ctx.cost.took(self._max_bytes - remaining_bytes)
+        return rows
 
-    async def _is_enough(self, opened: Sequence[tuple[TopicIdPartition, OpenPartition]]) -> bool:
-        """Whether there are min_bytes, and the client's quota lets it have them."""
+    async def _has_enough_bytes(self, opened: Sequence[tuple[TopicIdPartition, OpenPartition]]) -> bool:
+        """Return whether min_bytes are available and the client's quota allows a response with records."""
         turns = Turns(self._ctx.broker.clock)
         count = 0
-        for place, each in opened:
+        for key, each in opened:
             await turns.others()
             try:
-                count += self._leader.bytes_for(each, self._max_bytes - count, self._isolation)
+                count += self._manager.bytes_for(each, self._max_bytes - count, self._isolation)
             except FAILURES as error:
-                self._errors[place] = code_of(error)
+                self._errors[key] = code_of(error)
             if count >= self._max_bytes:
                 break
         if count < self._min_bytes:
             return False
         if count and self._ctx.cost is not None and self._ctx.cost.holds_back(0):
-            self._max_wait_ms = 0  # the pause comes with the answer
+            self._max_wait_ms = 0  # respond now, with the throttle time
             return False
         return True
 
 
-def refused(ctx: Context, place: TopicIdPartition, code: ErrorCode) -> PartitionData:
-    topic_id, index = place
+def error_row(ctx: Context, key: TopicIdPartition, code: ErrorCode) -> PartitionData:
+    topic_id, index = key
     row = PartitionData(partition_index=index, error_code=code, error_message=code.meaning, records=b"")
     if code in LEADER_ERRORS:
         name = ctx.broker.metadata.image.topic_names.get(topic_id)
@@ -266,7 +276,9 @@ def refused(ctx: Context, place: TopicIdPartition, code: ErrorCode) -> Partition
     return row
 
 
-def answer(ctx: Context, rows: Mapping[TopicIdPartition, PartitionData], lock_ms: int) -> ShareFetchResponse:
+def build_response(
+    ctx: Context, rows: Mapping[TopicIdPartition, PartitionData], lock_ms: int
+) -> ShareFetchResponse:
     topics: dict[bytes, list[PartitionData]] = {}
     for (topic_id, _), row in rows.items():
         topics.setdefault(topic_id, []).append(row)
@@ -282,7 +294,6 @@ def answer(ctx: Context, rows: Mapping[TopicIdPartition, PartitionData], lock_ms
 
 
 def refuse(ctx: Context, request: ShareFetchRequest, error: ApiError) -> ShareFetchResponse:
-    """Nothing of the request is served."""
     if error.code not in OF_PARTITIONS:
         return ShareFetchResponse(error_code=error.code, error_message=error.message or error.code.meaning)
-    return answer(ctx, {place: refused(ctx, place, error.code) for place in places_of(request.topics)}, 0)
+    return build_response(ctx, {key: error_row(ctx, key, error.code) for key in places_of(request.topics)}, 0)

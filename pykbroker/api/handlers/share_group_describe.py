@@ -1,4 +1,4 @@
-"""ShareGroupDescribe (key 77): share groups with their members, and what these have (KIP-932)."""
+"""ShareGroupDescribe (key 77): describe share groups, their members and assignments (KIP-932)."""
 
 from __future__ import annotations
 
@@ -26,33 +26,34 @@ Names = Mapping[bytes, str]
 
 async def handle(ctx: Context, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse:
     check_served(ctx)
-    names, sees = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
-    row = partial(group, names, sees)
+    names, can_describe = ctx.broker.metadata.image.topic_names, ctx.allowed_topics(AclOperation.DESCRIBE)
+    row = partial(group_row, names, can_describe)
     rows = await describe_groups(ctx, request, "share", DescribeShareGroup, DescribedGroup, row)
     return ShareGroupDescribeResponse(groups=rows)
 
 
-def group(
-    names: Names, sees: Sees, group_id: str, found: ShareGroupDescription, operations: int
+def group_row(
+    names: Names, can_describe: Sees, group_id: str, description: ShareGroupDescription, operations: int
 ) -> DescribedGroup:
-    """Raises: ApiError TOPIC_AUTHORIZATION_FAILED."""
+    """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all assigned topics."""
     check_topics(
-        sees, (names[topic_id] for each in found.members for topic_id in each.assigned if topic_id in names)
+        can_describe,
+        (names[topic_id] for each in description.members for topic_id in each.assigned if topic_id in names),
     )
     return DescribedGroup(
         error_code=0,
         group_id=group_id,
-        group_state=found.state,
-        group_epoch=found.epoch,
-        assignment_epoch=found.target_epoch,
+        group_state=description.state,
+        group_epoch=description.epoch,
+        assignment_epoch=description.target_epoch,
         assignor_name=NAME,
-        members=[member(each, names) for each in found.members],
+        members=[member_row(each, names) for each in description.members],
         authorized_operations=operations,
     )
 
 
-def member(each: DescribedSharer, names: Names) -> Member:
-    """A topic that is gone has no name, and is left out."""
+def member_row(each: DescribedSharer, names: Names) -> Member:
+    """Build a member's entry, omitting deleted topics from its assignment."""
     assigned = [
         TopicPartitions(topic_id=topic_id, topic_name=names[topic_id], partitions=sorted(partitions))
         for topic_id, partitions in each.assigned.items()
@@ -70,7 +71,6 @@ def member(each: DescribedSharer, names: Names) -> Member:
 
 
 def refuse(_ctx: Context, request: ShareGroupDescribeRequest, error: ApiError) -> ShareGroupDescribeResponse:
-    """The whole request failed."""
     return ShareGroupDescribeResponse(
         groups=[refused(DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

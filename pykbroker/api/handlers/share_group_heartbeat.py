@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat (key 76): a member of a share group joins, lives, gets its partitions and leaves (KIP-932)."""
+"""ShareGroupHeartbeat (key 76): join or leave a share group, stay in it, and receive an assignment (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from wire.messages.share_group_heartbeat import (
 
 
 def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> AtOnceOrLater[ShareGroupHeartbeatResponse]:
-    """Raises: ApiError."""
     check_served(ctx)
     check_member_id(request.member_id)
     check_counts(request.subscribed_topic_names)
@@ -27,20 +26,19 @@ def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> AtOnceOrLater[S
         member_id=request.member_id,
         epoch=request.member_epoch,
         client_id=ctx.client_id or "",
-        client_host="/" + ctx.connection.peer_host,  # as Java prints an address
+        client_host="/" + ctx.connection.peer_host,  # Java's InetAddress format
         rack_id=request.rack_id,
         topics=request.subscribed_topic_names,
         waits=ctx.broker.config.behavior.assigns_in_first_share_heartbeat,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, answer, has_many_topics)
+    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
 
 
-def answer(result: PartitionsResult) -> ShareGroupHeartbeatResponse:
+def build_response(result: PartitionsResult) -> ShareGroupHeartbeatResponse:
     return heartbeat_response(ShareGroupHeartbeatResponse, Assignment, TopicPartitions, result)
 
 
 def refuse(
     _ctx: Context, _request: ShareGroupHeartbeatRequest, error: ApiError
 ) -> ShareGroupHeartbeatResponse:
-    """The whole request failed."""
-    return answer(PartitionsResult(error.code, error.message or error.code.meaning))
+    return build_response(PartitionsResult(error.code, error.message or error.code.meaning))

@@ -1,12 +1,15 @@
-"""StopReplica (key 5): this broker no longer has these replicas; their logs go where the controller says so.
+"""StopReplica (key 5): the controller removes replicas from this broker, and may have their logs deleted.
 
-An order in a leader epoch that is over is refused with FENCED_LEADER_EPOCH; one that belongs to a topic's deletion (-2)
-holds in any. No order names the topic's id: one that comes late could mean an earlier topic of that name. So a log is
-deleted only if the store agrees that it is to go, and the order is refused in the same way if not. While the store cannot be
-asked, the order waits, and fails as a whole when the session ends: who registers anew is told everything anew. (Kafka's
-brokers ask nobody.)
+A partition with an old leader epoch gets FENCED_LEADER_EPOCH. The epoch -2, which marks a topic deletion, is always
+valid. The request has no topic IDs, so a delayed one could refer to an earlier topic with the same name. Unlike in
+Kafka, a log is therefore deleted only if the metadata store agrees, and otherwise the partition gets
+FENCED_LEADER_EPOCH too. While the store is unavailable the request waits, and it fails when the session expires. The
+broker then registers again, and the controller resends the full state.
 
-Served is what Kafka 3.9 sends, also with an older inter.broker.protocol.version. v3: leader epochs. v4: KRaft (KIP-866).
+Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v3 adds leader epochs, and v4
+KRaft controllers (KIP-866).
+
+Kafka counterpart: ReplicaManager.stopReplicas.
 """
 
 from __future__ import annotations
@@ -25,28 +28,29 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
     await check(ctx, request)
     check_names(request)
     replicas = ctx.broker.replicas
-    doomed = [
+    to_delete = [
         (topic.topic_name, state.partition_index)
         for topic in request.topic_states
         for state in topic.partition_states
         if state.delete_partition
     ]
-    kept = await logs_to_keep(ctx, doomed)
-    await check(ctx, request)  # it may have taken long
+    kept = await logs_to_keep(ctx, to_delete)
+    await check(ctx, request)  # the epochs may have changed during the wait
     stop: list[StopReplica] = []
     rows = []
     for topic in request.topic_states:
         for state in topic.partition_states:
             epoch, name, index = state.leader_epoch, topic.topic_name, state.partition_index
-            over = 0 <= epoch < replicas.leader_epoch(name, index) or (name, index) in kept
-            if not over:
+            is_fenced = 0 <= epoch < replicas.leader_epoch(name, index) or (name, index) in kept
+            if not is_fenced:
                 stop.append(StopReplica(name, index, epoch, state.delete_partition))
-            code = ErrorCode.FENCED_LEADER_EPOCH if over else ErrorCode.NONE
+            code = ErrorCode.FENCED_LEADER_EPOCH if is_fenced else ErrorCode.NONE
             rows.append(StopReplicaPartitionError(topic_name=name, partition_index=index, error_code=code))
     replicas.follow(Orders(request.controller_epoch, {}, tuple(stop), ()))
-    if doomed:
-        with suppress(OSError):  # a disk that has failed keeps nobody from deleting the topic
-            await replicas.sync_names()  # the controller forgets whose logs they were
+    if to_delete:
+        with suppress(OSError):  # a failed disk must not block the topic's deletion
+            # Make the deletion durable first, because the controller forgets these replicas after the response.
+            await replicas.sync_names()
     return StopReplicaResponse(partition_errors=rows)
 
 

@@ -1,6 +1,6 @@
-"""StreamsGroupDescribe (key 89): streams groups with their topology, and members with what these have and are to have.
+"""StreamsGroupDescribe (key 89): describe streams groups, their topology, and each member's current and target tasks.
 
-v1: the assignor, and what members have told of the topology (KIP-1331).
+Versions: v1 adds the assignor, and the topology description that members have sent (KIP-1331).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from pykbroker.core.groups.streams.topology import InternalTopic, Topology
 from pykbroker.errors import ApiError
 from wire.messages import streams_group_describe as wire
 
-NOT_ASKED_FOR, NOT_TOLD, TOLD = 0, 1, 3  # descriptions of topologies
+NOT_REQUESTED, NOT_STORED, AVAILABLE = 0, 1, 3  # values of topology_description_status
 
 
 async def handle(
@@ -32,55 +32,59 @@ async def handle(
 ) -> wire.StreamsGroupDescribeResponse:
     check_streams_protocol(ctx)
 
-    def takes_long(found: StreamsGroupDescription) -> bool:
-        return ctx.is_long or len(found.members) + len(found.partitions) > FEW
+    def is_large(group: StreamsGroupDescription) -> bool:
+        return ctx.is_long or len(group.members) + len(group.partitions) > FEW
 
-    row = partial(group, ctx.allowed_topics(AclOperation.DESCRIBE), request.include_topology_description)
+    row = partial(group_row, ctx.allowed_topics(AclOperation.DESCRIBE), request.include_topology_description)
     rows = await describe_groups(
-        ctx, request, "streams", DescribeStreamsGroup, wire.DescribedGroup, row, takes_long
+        ctx, request, "streams", DescribeStreamsGroup, wire.DescribedGroup, row, is_large
     )
     return wire.StreamsGroupDescribeResponse(groups=rows)
 
 
-def group(
-    sees: Sees, describes: bool, group_id: str, found: StreamsGroupDescription, operations: int
+def group_row(
+    can_describe: Sees,
+    include_description: bool,
+    group_id: str,
+    group: StreamsGroupDescription,
+    operations: int,
 ) -> wire.DescribedGroup:
-    """describes: also what members have told of the topology. Raises: ApiError TOPIC_AUTHORIZATION_FAILED."""
-    check_topics(sees, found.topics())
-    status = NOT_ASKED_FOR
-    if describes:
-        status = NOT_TOLD if found.description is None else TOLD
+    """Build a group's entry, or raise TOPIC_AUTHORIZATION_FAILED if the client may not describe all its topics."""
+    check_topics(can_describe, group.topics())
+    status = NOT_REQUESTED
+    if include_description:
+        status = NOT_STORED if group.description is None else AVAILABLE
     return wire.DescribedGroup(
         error_code=0,
         group_id=group_id,
-        group_state=found.state,
-        group_epoch=found.epoch,
-        assignment_epoch=found.target_epoch,
-        topology=None if found.topology is None else topology(found.topology, found.partitions),
-        members=[member(each) for each in found.members],
+        group_state=group.state,
+        group_epoch=group.epoch,
+        assignment_epoch=group.target_epoch,
+        topology=None if group.topology is None else to_topology(group.topology, group.partitions),
+        members=[member_row(each) for each in group.members],
         authorized_operations=operations,
-        topology_description=found.description if describes else None,
+        topology_description=group.description if include_description else None,
         topology_description_status=status,
-        assignor_name=found.assignor,
+        assignor_name=group.assignor,
     )
 
 
-def topology(found: Topology, partitions: Mapping[str, int]) -> wire.Topology:
-    """partitions: of internal topics, if they are known."""
+def to_topology(topology: Topology, partitions: Mapping[str, int]) -> wire.Topology:
+    """Convert a topology. `partitions` has the known partition counts of internal topics."""
     rows = [
         wire.Subtopology(
             subtopology_id=each.id,
             source_topics=sorted(each.sources),
             repartition_sink_topics=sorted(each.repartition_sinks),
-            state_changelog_topics=topics(each.changelogs, partitions),
-            repartition_source_topics=topics(each.repartition_sources, partitions),
+            state_changelog_topics=topic_infos(each.changelogs, partitions),
+            repartition_source_topics=topic_infos(each.repartition_sources, partitions),
         )
-        for each in sorted(found.subtopologies)
+        for each in sorted(topology.subtopologies)
     ]
-    return wire.Topology(epoch=found.epoch, subtopologies=rows)
+    return wire.Topology(epoch=topology.epoch, subtopologies=rows)
 
 
-def topics(found: Iterable[InternalTopic], partitions: Mapping[str, int]) -> list[wire.TopicInfo]:
+def topic_infos(topics: Iterable[InternalTopic], partitions: Mapping[str, int]) -> list[wire.TopicInfo]:
     return [
         wire.TopicInfo(
             name=each.name,
@@ -88,11 +92,11 @@ def topics(found: Iterable[InternalTopic], partitions: Mapping[str, int]) -> lis
             replication_factor=each.replication_factor,
             topic_configs=[wire.KeyValue(key=key, value=value) for key, value in each.config],
         )
-        for each in sorted(found)
+        for each in sorted(topics)
     ]
 
 
-def member(each: DescribedInstance) -> wire.Member:
+def member_row(each: DescribedInstance) -> wire.Member:
     instance = each.instance
     endpoint = instance.endpoint
     return wire.Member(
@@ -106,25 +110,28 @@ def member(each: DescribedInstance) -> wire.Member:
         process_id=instance.process_id,
         user_endpoint=None if endpoint is None else wire.Endpoint(host=endpoint.host, port=endpoint.port),
         client_tags=[wire.KeyValue(key=key, value=value) for key, value in instance.tags],
-        task_offsets=offsets(each.offsets),
-        task_end_offsets=offsets(each.end_offsets),
-        assignment=assignment(each.assigned),
-        target_assignment=assignment(each.target),
+        task_offsets=task_offsets(each.offsets),
+        task_end_offsets=task_offsets(each.end_offsets),
+        assignment=to_assignment(each.assigned),
+        target_assignment=to_assignment(each.target),
     )
 
 
-def offsets(found: TaskOffsets) -> list[wire.TaskOffset]:
+def task_offsets(offsets: TaskOffsets) -> list[wire.TaskOffset]:
     return [
         wire.TaskOffset(subtopology_id=name, partition=partition, offset=offset)
-        for (name, partition), offset in sorted(found.items())
+        for (name, partition), offset in sorted(offsets.items())
     ]
 
 
-def assignment(tasks: Iterable[Any]) -> wire.Assignment:
-    """tasks: active, standby and warm-up ones."""
+def to_assignment(tasks: Iterable[Any]) -> wire.Assignment:
+    """Convert the active, standby and warm-up tasks, given in that order."""
     active, standby, warmup = (
-        [wire.TaskIds(subtopology_id=name, partitions=each) for name, each in by_subtopology(some).items()]
-        for some in tasks
+        [
+            wire.TaskIds(subtopology_id=name, partitions=each)
+            for name, each in by_subtopology(task_set).items()
+        ]
+        for task_set in tasks
     )
     return wire.Assignment(active_tasks=active, standby_tasks=standby, warmup_tasks=warmup)
 
@@ -132,7 +139,6 @@ def assignment(tasks: Iterable[Any]) -> wire.Assignment:
 def refuse(
     _ctx: Context, request: wire.StreamsGroupDescribeRequest, error: ApiError
 ) -> wire.StreamsGroupDescribeResponse:
-    """The whole request failed."""
     return wire.StreamsGroupDescribeResponse(
         groups=[refused(wire.DescribedGroup, group_id, error) for group_id in request.group_ids]
     )

@@ -1,8 +1,10 @@
-"""StreamsGroupHeartbeat (key 88): a thread of a Kafka Streams application joins, lives, gets tasks and leaves (KIP-1071).
+"""StreamsGroupHeartbeat (key 88): a Kafka Streams thread joins or leaves its group, and receives tasks (KIP-1071).
 
-The topics that the application keeps its state in, and those between its parts, are made by the broker as soon as somebody
-asks who may create them. v1: a lag of 64 bits, a word about missing client tags, and a question for the
-description of the topology (KIP-1331).
+The broker creates the topology's changelog and repartition topics at the first heartbeat of a member that is authorized
+to create them.
+
+Versions: v1 adds a 64-bit recovery lag, a status for missing client tags, and a request for the topology description
+(KIP-1331).
 """
 
 from __future__ import annotations
@@ -42,65 +44,66 @@ from wire.messages import streams_group_heartbeat as wire
 if TYPE_CHECKING:
     from pykbroker.server.coordinators.pending_answers import Early, Pending
 
-FEW = 500  # tasks and endpoints that are written down at once; more of them beside the loop
-MOST_LAG = 2**31 - 1  # that v0 can tell
-SOON_MS = 500  # until the next heartbeat of a member whose topics are being made
+MAX_INLINE_ENTRIES = 500  # A response with more tasks and endpoints is built in a worker thread.
+MAX_V0_LAG = 2**31 - 1
+CREATION_INTERVAL_MS = 500  # the heartbeat interval while internal topics are being created
 
 
 def handle(
     ctx: Context, request: wire.StreamsGroupHeartbeatRequest
 ) -> AtOnceOrLater[wire.StreamsGroupHeartbeatResponse]:
-    """Raises: ApiError."""
     check_streams_protocol(ctx)
     if ctx.is_long:
-        return read_first(ctx, request)
-    return ask(ctx, command_of(ctx, request))
+        return handle_large(ctx, request)
+    return submit(ctx, to_command(ctx, request))
 
 
-async def read_first(
+async def handle_large(
     ctx: Context, request: wire.StreamsGroupHeartbeatRequest
 ) -> wire.StreamsGroupHeartbeatResponse:
-    response = ask(ctx, await ctx.run_in_thread(command_of, ctx, request))
+    response = submit(ctx, await ctx.run_in_thread(to_command, ctx, request))
     return response if isinstance(response, wire.StreamsGroupHeartbeatResponse) else await response
 
 
-def ask(ctx: Context, command: StreamsHeartbeat) -> AtOnceOrLater[wire.StreamsGroupHeartbeatResponse]:
+def submit(ctx: Context, command: StreamsHeartbeat) -> AtOnceOrLater[wire.StreamsGroupHeartbeatResponse]:
     pending = ctx.broker.groups.post(command.group_id, command)
-    if pending.is_answered and not takes_long(pending.result):
-        return answer(make_missing(ctx, pending.result))
-    return answer_later(ctx, pending)
+    if pending.is_answered and not is_large(pending.result):
+        return build_response(create_missing_topics(ctx, pending.result))
+    return await_response(ctx, pending)
 
 
-async def answer_later(
+async def await_response(
     ctx: Context, pending: Pending[StreamsHeartbeatResult] | Early[StreamsHeartbeatResult]
 ) -> wire.StreamsGroupHeartbeatResponse:
     result = pending.result if pending.is_answered else await pending.wait()
-    if takes_long(result):
-        return await ctx.run_in_thread(answer, make_missing(ctx, result))
-    return answer(make_missing(ctx, result))
+    if is_large(result):
+        return await ctx.run_in_thread(build_response, create_missing_topics(ctx, result))
+    return build_response(create_missing_topics(ctx, result))
 
 
-def takes_long(result: StreamsHeartbeatResult) -> bool:
-    """To be written down."""
+def is_large(result: StreamsHeartbeatResult) -> bool:
+    """Return whether the response should be built in a worker thread."""
     tasks = 0 if result.tasks is None else sum(map(len, result.tasks))
-    return tasks + len(result.endpoints or ()) > FEW
+    return tasks + len(result.endpoints or ()) > MAX_INLINE_ENTRIES
 
 
-def command_of(ctx: Context, request: wire.StreamsGroupHeartbeatRequest) -> StreamsHeartbeat:
-    """Raises: ApiError."""
+def to_command(ctx: Context, request: wire.StreamsGroupHeartbeatRequest) -> StreamsHeartbeat:
+    """Validate the request and convert it into a coordinator command, or raise ApiError."""
     topology = None if request.topology is None else topology_from_wire(request.topology)
     if topology is not None:
         check_topics(ctx, topology)
     owned = request.active_tasks, request.standby_tasks, request.warmup_tasks
     if any(rows is not None for rows in owned) and any(rows is None for rows in owned):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "who tells of one kind of tasks has to tell of all")
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, "Active, standby and warm-up tasks must all be set or all be null."
+        )
     endpoint, tags = request.user_endpoint, request.client_tags
     command = StreamsHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,
         epoch=request.member_epoch,
         client_id=ctx.client_id or "",
-        client_host="/" + ctx.connection.peer_host,  # as Java prints an address
+        client_host="/" + ctx.connection.peer_host,  # Java's InetAddress format
         instance_id=request.instance_id,
         rack_id=request.rack_id,
         rebalance_timeout_ms=request.rebalance_timeout_ms,
@@ -109,68 +112,66 @@ def command_of(ctx: Context, request: wire.StreamsGroupHeartbeatRequest) -> Stre
         process_id=request.process_id,
         endpoint=None if endpoint is None else Endpoint(endpoint.host, endpoint.port),
         tags=None if tags is None else tuple(sorted({tag.key: tag.value for tag in tags}.items())),
-        offsets=offsets(request.task_offsets),
-        end_offsets=offsets(request.task_end_offsets),
+        offsets=to_task_offsets(request.task_offsets),
+        end_offsets=to_task_offsets(request.task_end_offsets),
         endpoint_epoch=request.endpoint_information_epoch,
         shuts_down=request.shutdown_application,
         is_v1=ctx.version >= 1,
     )
     check_request(command)
-    if topology is not None and not is_possible(topology):
-        text = "the topology has a negative epoch, or two parts of one id"
+    if topology is not None and not is_well_formed(topology):
+        text = "The topology has a negative epoch or duplicate subtopology IDs."
         raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, text)
     return command
 
 
-def is_possible(topology: Topology) -> bool:
+def is_well_formed(topology: Topology) -> bool:
     ids = {each.id for each in topology.subtopologies}
     return topology.epoch >= 0 and len(ids) == len(topology.subtopologies)
 
 
 def check_topics(ctx: Context, topology: Topology) -> None:
-    """Raises: ApiError STREAMS_INVALID_TOPOLOGY, TOPIC_AUTHORIZATION_FAILED."""
+    """Raise STREAMS_INVALID_TOPOLOGY for internal or invalid topic names, and TOPIC_AUTHORIZATION_FAILED for denied ones."""
     names = topology.required_topics().union(*(each.repartition_sinks for each in topology.subtopologies))
-    if own := [name for name in names if is_internal(name)]:
-        text = f"Use of Kafka internal topics {summary(own)} in a Kafka Streams topology is prohibited."
+    if internal := [name for name in names if is_internal(name)]:
+        text = f"Use of Kafka internal topics {summary(internal)} in a Kafka Streams topology is prohibited."
         raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
-    if wrong := [name for name in names if invalid_topic_name(name) is not None]:
-        text = f"Topic names {summary(wrong):.200} are not valid topic names."
+    if invalid := [name for name in names if invalid_topic_name(name) is not None]:
+        text = f"Topic names {summary(invalid):.200} are not valid topic names."
         raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
-    sees = ctx.allowed_topics(AclOperation.DESCRIBE)
-    if sees is not None and not all(map(sees, names)):
+    can_describe = ctx.allowed_topics(AclOperation.DESCRIBE)
+    if can_describe is not None and not all(map(can_describe, names)):
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def offsets(rows: Sequence[wire.TaskOffset] | None) -> TaskOffsets | None:
-    """Raises: ApiError INVALID_REQUEST if a task is there twice."""
+def to_task_offsets(rows: Sequence[wire.TaskOffset] | None) -> TaskOffsets | None:
+    """Convert task offsets. Raise INVALID_REQUEST if a task appears twice."""
     if rows is None:
         return None
-    found = {(row.subtopology_id, row.partition): row.offset for row in rows}
-    if len(found) < len(rows):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "a task has two offsets")
-    return found
+    offsets = {(row.subtopology_id, row.partition): row.offset for row in rows}
+    if len(offsets) < len(rows):
+        raise ApiError(ErrorCode.INVALID_REQUEST, "A task appears more than once in a list of task offsets.")
+    return offsets
 
 
-# --- the answer -------------------------------------------------------------------------------------------------------
+# The response.
 
 
-def make_missing(ctx: Context, result: StreamsHeartbeatResult) -> StreamsHeartbeatResult:
-    """Topics that are missing are made meanwhile, and the member hears of it with its next heartbeats."""
+def create_missing_topics(ctx: Context, result: StreamsHeartbeatResult) -> StreamsHeartbeatResult:
+    """Start creating the missing internal topics in the background. Later heartbeats report the result."""
     if not result.missing:
         return result
-    why = create(ctx, result)
-    if why:
-        return told_of_missing(result, why)
-    return result._replace(heartbeat_interval_ms=min(result.heartbeat_interval_ms, SOON_MS))
+    reason = start_creation(ctx, result)
+    if reason:
+        return with_creation_error(result, reason)
+    return result._replace(heartbeat_interval_ms=min(result.heartbeat_interval_ms, CREATION_INTERVAL_MS))
 
 
-def create(ctx: Context, result: StreamsHeartbeatResult) -> str:
-    """Why some topics will not be there, in words."""
+def start_creation(ctx: Context, result: StreamsHeartbeatResult) -> str:
+    """Start creating the topics. Return why some cannot be created, or an empty string."""
     missing = result.missing
     if len(missing) > MAX_NEW_PARTITIONS_PER_REQUEST:
-        return (
-            f"Creation failed: not more than {MAX_NEW_PARTITIONS_PER_REQUEST} topics can be created at once."
-        )
+        return f"Creation failed: at most {MAX_NEW_PARTITIONS_PER_REQUEST} topics can be created at once."
     forbidden = []
     if not ctx.allows(AclOperation.CREATE, Kind.CLUSTER, CLUSTER_NAME):
         forbidden = [
@@ -178,13 +179,15 @@ def create(ctx: Context, result: StreamsHeartbeatResult) -> str:
         ]
     if forbidden:
         return f"Unauthorized to CREATE on topics {summary(forbidden)}."
-    maker = ctx.broker.groups.internal_topics
-    wanted = [new_topic(topic) for topic in missing if maker.may_make(topic.name)]
-    maker.begin(
-        ctx.broker.controller.topic_auto_creation.create_anywhere, wanted, 2 * result.heartbeat_interval_ms
+    creator = ctx.broker.groups.internal_topics
+    new_topics = [new_topic(topic) for topic in missing if creator.may_make(topic.name)]
+    creator.begin(
+        ctx.broker.controller.topic_auto_creation.create_anywhere,
+        new_topics,
+        2 * result.heartbeat_interval_ms,
     )
-    refused = maker.refused(topic.name for topic in missing)
-    return f"Creation failed: {summary(refused)}." if refused else ""
+    errors = creator.refused(topic.name for topic in missing)
+    return f"Creation failed: {summary(errors)}." if errors else ""
 
 
 def new_topic(topic: InternalTopic) -> NewTopic:
@@ -192,9 +195,9 @@ def new_topic(topic: InternalTopic) -> NewTopic:
     return NewTopic(topic.name, topic.partitions, topic.replication_factor or USE_DEFAULT, config=config)
 
 
-def told_of_missing(result: StreamsHeartbeatResult, why: str) -> StreamsHeartbeatResult:
+def with_creation_error(result: StreamsHeartbeatResult, reason: str) -> StreamsHeartbeatResult:
     statuses = [
-        status._replace(detail=f"{status.detail}; {why}")
+        status._replace(detail=f"{status.detail}; {reason}")
         if status.code is StatusCode.MISSING_INTERNAL_TOPICS
         else status
         for status in result.statuses
@@ -202,7 +205,7 @@ def told_of_missing(result: StreamsHeartbeatResult, why: str) -> StreamsHeartbea
     return result._replace(statuses=tuple(statuses))
 
 
-def answer(result: StreamsHeartbeatResult) -> wire.StreamsGroupHeartbeatResponse:
+def build_response(result: StreamsHeartbeatResult) -> wire.StreamsGroupHeartbeatResponse:
     tasks = (None,) * 3 if result.tasks is None else tuple(map(task_rows, result.tasks))
     endpoints = result.endpoints
     return wire.StreamsGroupHeartbeatResponse(
@@ -211,7 +214,7 @@ def answer(result: StreamsHeartbeatResult) -> wire.StreamsGroupHeartbeatResponse
         member_id=result.member_id,
         member_epoch=result.epoch,
         heartbeat_interval_ms=result.heartbeat_interval_ms,
-        acceptable_recovery_lag_legacy=min(max(result.acceptable_recovery_lag, 0), MOST_LAG),
+        acceptable_recovery_lag_legacy=min(max(result.acceptable_recovery_lag, 0), MAX_V0_LAG),
         task_offset_interval_ms=result.task_offset_interval_ms,
         acceptable_recovery_lag=result.acceptable_recovery_lag,
         status=[wire.Status(status_code=code, status_detail=detail) for code, detail in result.statuses],
@@ -233,8 +236,8 @@ def task_rows(tasks: Iterable[Any]) -> list[wire.TaskIds]:
 
 def endpoint_row(each: EndpointPartitions) -> wire.EndpointToPartitions:
     active, standby = (
-        [wire.TopicPartition(topic=topic, partitions=partitions) for topic, partitions in read.items()]
-        for read in (each.active, each.standby)
+        [wire.TopicPartition(topic=topic, partitions=partitions) for topic, partitions in by_topic.items()]
+        for by_topic in (each.active, each.standby)
     )
     return wire.EndpointToPartitions(
         user_endpoint=wire.Endpoint(host=each.endpoint.host, port=each.endpoint.port),
@@ -247,4 +250,4 @@ def refuse(
     _ctx: Context, _request: wire.StreamsGroupHeartbeatRequest, error: ApiError
 ) -> wire.StreamsGroupHeartbeatResponse:
     """The whole request failed."""
-    return answer(StreamsHeartbeatResult(error.code, error.message or error.code.meaning))
+    return build_response(StreamsHeartbeatResult(error.code, error.message or error.code.meaning))

@@ -1,7 +1,7 @@
-"""StreamsGroupTopologyDescriptionUpdate (key 93): a member tells what its topology looks like, for people (KIP-1331).
+"""StreamsGroupTopologyDescriptionUpdate (key 93): a member sends a readable description of its topology (KIP-1331).
 
-Kafka gives it to a plugin. The one that Kafka has as an example is built in here: it keeps it in memory, as long as the
-group is there and its coordinator lives, and members are asked for it again after that.
+Kafka passes the description to a plugin. Its example plugin is built in here: the description stays in memory while the
+group and its coordinator exist, and members are asked for it again if it is lost.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from wire.messages.streams_group_topology_description_update import (
     StreamsGroupTopologyDescriptionUpdateResponse,
 )
 
-NODE_TYPES = frozenset((1, 2, 3))  # sources, processors, sinks
+NODE_TYPES = frozenset((1, 2, 3))  # source, processor, sink
 
 
 async def handle(
     ctx: Context, request: StreamsGroupTopologyDescriptionUpdateRequest
 ) -> StreamsGroupTopologyDescriptionUpdateResponse:
-    """Raises: ApiError."""
     check_streams_protocol(ctx)
     if not ctx.broker.config.text("group.streams.topology.description.plugin.class"):
         raise ApiError(
-            ErrorCode.UNSUPPORTED_VERSION, "group.streams.topology.description.plugin.class is not set"
+            ErrorCode.UNSUPPORTED_VERSION,
+            "Topology descriptions are disabled because group.streams.topology.description.plugin.class is not set.",
         )
     if not request.member_id.strip() or not request.group_id.strip():
-        raise ApiError(ErrorCode.INVALID_REQUEST, "the member id or the group id is empty")
-    await ctx.compute(check, ctx, request)
+        raise ApiError(ErrorCode.INVALID_REQUEST, "The member ID and the group ID must not be empty.")
+    await ctx.compute(validate_description, ctx, request)
     command = TopologyDescribed(
         request.group_id, request.member_id, request.topology_epoch, request.topology_description
     )
@@ -44,15 +44,16 @@ async def handle(
     )
 
 
-def check(ctx: Context, request: StreamsGroupTopologyDescriptionUpdateRequest) -> None:
-    """Raises: ApiError INVALID_REQUEST, STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED."""
+def validate_description(ctx: Context, request: StreamsGroupTopologyDescriptionUpdateRequest) -> None:
+    """Raise ApiError if the description has an unknown node type or is too large."""
     unknown = {node.node_type for node in nodes(request.topology_description)} - NODE_TYPES
     if unknown:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"there is no type {min(unknown)} of nodes")
-    most = ctx.broker.config.integer("message.max.bytes")
-    if sum(map(len, StreamsGroupTopologyDescriptionUpdateRequest.build(0, request))) > most:
+        raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown topology node type {min(unknown)}.")
+    max_bytes = ctx.broker.config.integer("message.max.bytes")
+    if sum(map(len, StreamsGroupTopologyDescriptionUpdateRequest.build(0, request))) > max_bytes:
         raise ApiError(
-            ErrorCode.STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED, "it is larger than message.max.bytes"
+            ErrorCode.STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED,
+            f"The topology description exceeds message.max.bytes={max_bytes}.",
         )
 
 
@@ -67,7 +68,6 @@ def nodes(description: Any) -> Iterator[Any]:
 def refuse(
     _ctx: Context, _request: StreamsGroupTopologyDescriptionUpdateRequest, error: ApiError
 ) -> StreamsGroupTopologyDescriptionUpdateResponse:
-    """The whole request failed."""
     return StreamsGroupTopologyDescriptionUpdateResponse(
         error_code=error.code, error_message=error.message or error.code.meaning
     )

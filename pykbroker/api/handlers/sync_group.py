@@ -1,6 +1,8 @@
-"""SyncGroup (key 14): the leader says who gets what; everybody gets theirs. Followers wait for the leader.
+"""SyncGroup (key 14): the leader of a classic group sends the assignments, and each member waits for its own.
 
-v3: static members (KIP-345). v4: flexible. v5: protocol type and name, which are then mandatory (KIP-559).
+Versions: v3 adds static membership (KIP-345). v4 is flexible. v5 requires the protocol type and name (KIP-559).
+
+Kafka counterpart: GroupMetadataManager.classicGroupSync.
 """
 
 from __future__ import annotations
@@ -14,20 +16,20 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 
-NAMES_ARE_MANDATORY = 5
+FIRST_WITH_PROTOCOL_NAME = 5
 
 
 def handle(ctx: Context, request: SyncGroupRequest) -> AtOnceOrLater[SyncGroupResponse]:
-    if ctx.version >= NAMES_ARE_MANDATORY and (
+    if ctx.version >= FIRST_WITH_PROTOCOL_NAME and (
         request.protocol_type is None or request.protocol_name is None
     ):
-        return answer(SyncResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
+        return build_response(SyncResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
     if ctx.is_long:
-        return sync_in_thread(ctx, request)
+        return handle_large(ctx, request)
     return sync(ctx, request, by_member(request.assignments))
 
 
-async def sync_in_thread(ctx: Context, request: SyncGroupRequest) -> SyncGroupResponse:
+async def handle_large(ctx: Context, request: SyncGroupRequest) -> SyncGroupResponse:
     return await settled(sync(ctx, request, await ctx.run_in_thread(by_member, request.assignments)))
 
 
@@ -47,10 +49,10 @@ def sync(
         protocol_name=request.protocol_name,
         assignments=assignments,
     )
-    return ctx.ask(ctx.broker.groups, request.group_id, command, answer)
+    return ctx.ask(ctx.broker.groups, request.group_id, command, build_response)
 
 
-def answer(result: SyncResult) -> SyncGroupResponse:
+def build_response(result: SyncResult) -> SyncGroupResponse:
     return SyncGroupResponse(
         error_code=result.error,
         protocol_type=result.protocol_type,
@@ -60,5 +62,4 @@ def answer(result: SyncResult) -> SyncGroupResponse:
 
 
 def refuse(_ctx: Context, _request: SyncGroupRequest, error: ApiError) -> SyncGroupResponse:
-    """The whole request failed."""
-    return answer(SyncResult(error.code))
+    return build_response(SyncResult(error.code))

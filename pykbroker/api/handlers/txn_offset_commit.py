@@ -1,8 +1,10 @@
-"""TxnOffsetCommit (key 28): a group's offsets as part of a transaction; they count when it is committed.
+"""TxnOffsetCommit (key 28): commit a group's offsets in a transaction. They take effect when the transaction commits.
 
-The group's partition must be part of the transaction (KIP-890): up to v4 the client has added it with AddOffsetsToTxn, from
-v5 on it is added here. v3: member and generation, which fence zombies (KIP-447); flexible. v4: TRANSACTION_ABORTABLE. v6:
-topics by id, and codes of their own for a group or an epoch that is not there (KIP-1319).
+The group's __consumer_offsets partition must be in the transaction (KIP-890). Up to v4 the client has added it with
+AddOffsetsToTxn, and from v5 on this handler adds it.
+
+Versions: v3 is flexible, and adds the member ID and generation to fence zombies (KIP-447). v4 adds
+TRANSACTION_ABORTABLE. v6 uses topic IDs, and can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
 """
 
 from __future__ import annotations
@@ -24,17 +26,17 @@ from wire.messages.txn_offset_commit import (
     TxnOffsetCommitResponseTopic,
 )
 
-ADDS_BY_ITSELF = 5
-BY_TOPIC_ID = 6
-NEWER_PROTOCOL = 2
+FIRST_WITH_IMPLICIT_ADD = 5
+FIRST_WITH_TOPIC_IDS = 6
+TRANSACTION_V2 = 2
 
 
 async def handle(ctx: Context, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
-    asked = await ctx.compute(resolve, ctx, request, ctx.version >= BY_TOPIC_ID)
-    if asked.offsets:
-        result = await commit(ctx, request, asked.offsets)
-        asked.answered(told_each("TxnOffsetCommit", ctx.version, result))
-    return await ctx.compute(answer, request, asked.codes)
+    resolved = await ctx.compute(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    if resolved.offsets:
+        result = await commit(ctx, request, resolved.offsets)
+        resolved.answered(told_each("TxnOffsetCommit", ctx.version, result))
+    return await ctx.compute(build_response, request, resolved.codes)
 
 
 async def commit(
@@ -44,9 +46,9 @@ async def commit(
         return ErrorCode.INVALID_GROUP_ID
     producer = Producer(request.producer_id, request.producer_epoch)
     try:
-        refusal = await join_transaction(ctx, request, producer)
-        if refusal is not ErrorCode.NONE:
-            return refusal
+        code = await add_or_verify_partition(ctx, request, producer)
+        if code is not ErrorCode.NONE:
+            return code
         command = CommitOffsets(
             group_id=request.group_id,
             member_id=request.member_id,
@@ -61,24 +63,26 @@ async def commit(
         return error.code
 
 
-async def join_transaction(ctx: Context, request: TxnOffsetCommitRequest, producer: Producer) -> ErrorCode:
-    """The group's partition is, or becomes, part of the producer's transaction; else why the offsets are refused."""
+async def add_or_verify_partition(
+    ctx: Context, request: TxnOffsetCommitRequest, producer: Producer
+) -> ErrorCode:
+    """Add the group's offsets partition to the transaction, or before v5 verify that it is there. Return the error code."""
     broker = ctx.broker
     partition = OFFSETS_TOPIC, broker.groups.partition_for(request.group_id)
     command: AddPartitions | VerifyPartitions
-    if ctx.version >= ADDS_BY_ITSELF:
-        command = AddPartitions(request.transactional_id, producer, frozenset((partition,)), NEWER_PROTOCOL)
+    if ctx.version >= FIRST_WITH_IMPLICIT_ADD:
+        command = AddPartitions(request.transactional_id, producer, frozenset((partition,)), TRANSACTION_V2)
     else:
         command = VerifyPartitions(request.transactional_id, producer, (partition,))
-    admission = broker.transactions.admit(command)
-    result = await admission.wait() if isinstance(admission, Awaited) else admission
+    verification = broker.transactions.admit(command)
+    result = await verification.wait() if isinstance(verification, Awaited) else verification
     return result if isinstance(result, ErrorCode) else result[0]
 
 
-def answer(request: TxnOffsetCommitRequest, codes: Codes) -> TxnOffsetCommitResponse:
+def build_response(request: TxnOffsetCommitRequest, codes: Codes) -> TxnOffsetCommitResponse:
     topics = rows(request, codes, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition)
     return TxnOffsetCommitResponse(topics=topics)
 
 
 def refuse(ctx: Context, request: TxnOffsetCommitRequest, error: ApiError) -> TxnOffsetCommitResponse:
-    return answer(request, refused(ctx, request, ctx.version >= BY_TOPIC_ID, error.code))
+    return build_response(request, refused(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS, error.code))

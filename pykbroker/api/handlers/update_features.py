@@ -1,8 +1,9 @@
-"""UpdateFeatures: raises or lowers the level of a feature for the whole cluster (KIP-584). All that is asked for, or
-nothing.
+"""UpdateFeatures (key 57): raise or lower cluster-wide feature levels (KIP-584). All updates are applied, or none.
 
-v0 says whether a downgrade is meant, v1 of which kind, and can only ask whether it would be done (KIP-778). v2 has one code
-for all. A refusal is a code for the whole request in every version, as in Kafka 4.
+As in Kafka 4, an error is reported at the top level in every version.
+
+Versions: v0 has a flag that allows a downgrade. v1 replaces it with the upgrade type and adds validate_only (KIP-778).
+v2 drops the results per feature.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from wire.messages.update_features import (
 if TYPE_CHECKING:
     from pykbroker.config.emulation import Release
 
-EPOCH = "pykbroker.features.epoch"
+EPOCH_SETTING = "pykbroker.features.epoch"
 
 
 async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
     config = ctx.broker.config
-    updates = await ctx.compute(wanted, ctx.version, request)
+    updates = await ctx.compute(to_updates, ctx.version, request)
     changed = {}
     for update in updates:
         if config.release is not None and is_fixed(update, config.release):
@@ -42,10 +43,10 @@ async def handle(ctx: Context, request: UpdateFeaturesRequest) -> UpdateFeatures
         if setting is not None and update.level != level:
             changed[setting] = update.level
     if changed and not request.validate_only:
-        changed[EPOCH] = config.integer(EPOCH) + 1
+        changed[EPOCH_SETTING] = config.integer(EPOCH_SETTING) + 1
         changes = [ConfigChange(name, Operation.SET, str(value)) for name, value in changed.items()]
-        everybody = Alteration(Resource.BROKER, "", changes, incremental=True)
-        (error,) = await ctx.broker.controller.configs.alter([everybody], False)
+        cluster_wide = Alteration(Resource.BROKER, "", changes, incremental=True)
+        (error,) = await ctx.broker.controller.configs.alter([cluster_wide], False)
         if error is not None:
             raise error
     results = [UpdatableFeatureResult(feature=update.feature, error_message=None) for update in updates]
@@ -70,15 +71,15 @@ def is_fixed(update: Update, release: Release) -> bool:
     raise ApiError(ErrorCode.INVALID_UPDATE_VERSION, message)
 
 
-def wanted(version: int, request: UpdateFeaturesRequest) -> list[Update]:
-    """Raises: ApiError."""
-    updates = [update_of(version, each) for each in request.feature_updates]
+def to_updates(version: int, request: UpdateFeaturesRequest) -> list[Update]:
+    """Convert the request's updates. Raise INVALID_REQUEST if a feature appears twice."""
+    updates = [to_update(version, each) for each in request.feature_updates]
     if repeated(update.feature for update in updates):
-        raise ApiError(ErrorCode.INVALID_REQUEST, "Each feature may be named once.")
+        raise ApiError(ErrorCode.INVALID_REQUEST, "A feature appears more than once in the request.")
     return updates
 
 
-def update_of(version: int, row: FeatureUpdateKey) -> Update:
+def to_update(version: int, row: FeatureUpdateKey) -> Update:
     kind = row.upgrade_type
     if version == 0:
         kind = SAFE_DOWNGRADE if row.allow_downgrade else UPGRADE

@@ -1,12 +1,14 @@
-"""UpdateMetadata (key 6): what the cluster looks like; from here clients of this broker learn it.
+"""UpdateMetadata (key 6): the controller sends the partition states that this broker reports to its clients.
 
-Kafka's controller says nothing of partitions that no broker has been able to lead so far; clients are told that they have no
-leader.
+The request has the partitions that changed, and leader -2 marks a deleted topic. Its list of live brokers is ignored,
+because this broker watches their registrations itself. A state older than the known one is ignored too, since a broker
+reads the metadata store when it registers. Kafka's controller omits partitions that have never had a leader, and
+clients see them as leaderless.
 
-It names all live brokers, which this broker watches itself, and the partitions that have changed; leader -2 means that the
-topic is deleted. An older state than the known one changes nothing: a broker reads the znodes itself when it registers.
-v8 may say that it names all topics there are (KIP-866): others are gone then, and so are replicas here that it gives to
-other brokers. Served is what Kafka 3.9 sends, also with an older inter.broker.protocol.version.
+Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v8 can mark the request as
+full (KIP-866). Topics that it omits are then removed, as are local replicas that it assigns to other brokers.
+
+Kafka counterpart: ZkMetadataCache.updateMetadata.
 """
 
 from __future__ import annotations
@@ -39,19 +41,20 @@ async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadata
         new = [
             each.topic_name
             for each in request.topic_states
-            if bytes(each.topic_id) not in image.topic_names  # one of that name may have been deleted
+            # by ID, since a deleted topic may have had the same name
+            if bytes(each.topic_id) not in image.topic_names
         ]
         with asking_store():
             configs = await topic_configs(broker.store, new)
         after = image.with_controller(request.controller_id, request.controller_epoch)
-        broker.metadata.swap(updated(after, request, configs))
+        broker.metadata.swap(apply_update(after, request, configs))
     if request.type == FULL:
-        await stop_moved_away(ctx, request.controller_epoch)
+        await stop_reassigned_replicas(ctx, request.controller_epoch)
     return UpdateMetadataResponse()
 
 
-async def stop_moved_away(ctx: Context, controller_epoch: int) -> None:
-    """As if StopReplica had come for what was moved to other brokers. Raises: ApiError."""
+async def stop_reassigned_replicas(ctx: Context, controller_epoch: int) -> None:
+    """Remove the replicas that were reassigned to other brokers, as a StopReplica request would."""
     replicas = ctx.broker.replicas
     stop = moved_away(replicas, ctx.broker.id, ctx.broker.metadata.image)
     if stop:
@@ -60,28 +63,28 @@ async def stop_moved_away(ctx: Context, controller_epoch: int) -> None:
         replicas.follow(Orders(controller_epoch, {}, tuple(stop), ()))
 
 
-def updated(
+def apply_update(
     image: ClusterImage, request: UpdateMetadataRequest, configs: Mapping[str, Mapping[str, str]]
 ) -> ClusterImage:
-    gone: set[str] = set()
+    deleted: set[str] = set()
     if request.type == FULL:
-        gone = image.topics.keys() - {each.topic_name for each in request.topic_states}
-    there: list[TopicImage] = []
+        deleted = image.topics.keys() - {each.topic_name for each in request.topic_states}
+    present: list[TopicImage] = []
     for topic in request.topic_states:
         name = topic.topic_name
         if any(each.leader == DELETED for each in topic.partition_states):
             known = image.topics.get(name)
             if known is not None and known.topic_id == bytes(topic.topic_id):
-                gone.add(name)
+                deleted.add(name)
             continue
-        there.append(merged(image.topics.get(name), topic, configs.get(name, NOTHING)))
-    return image.without_topics(gone).with_topics(there)
+        present.append(merge_topic(image.topics.get(name), topic, configs.get(name, NOTHING)))
+    return image.without_topics(deleted).with_topics(present)
 
 
-def merged(
+def merge_topic(
     before: TopicImage | None, topic: UpdateMetadataTopicState, config: Mapping[str, str]
 ) -> TopicImage:
-    """What is told of some partitions, with what is known of the others."""
+    """Merge the partition states of the request into the known state of the topic."""
     topic_id = bytes(topic.topic_id)
     if before is not None and before.topic_id != topic_id:
         before = None

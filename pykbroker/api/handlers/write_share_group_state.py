@@ -1,4 +1,4 @@
-"""WriteShareGroupState (key 85): the leader of partitions tells what became of records (KIP-932)."""
+"""WriteShareGroupState (key 85): a partition leader stores the delivery state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,28 +18,32 @@ from wire.messages.write_share_group_state import (
 
 
 async def handle(ctx: Context, request: WriteShareGroupStateRequest) -> WriteShareGroupStateResponse:
-    rows = await ask_each(ctx, request, command, row, ErrorCode, WriteStateResult)
+    rows = await ask_each(ctx, request, to_command, partition_result, ErrorCode, WriteStateResult)
     return WriteShareGroupStateResponse(results=rows)
 
 
-def command(key: ShareKey, asked: PartitionData) -> WriteState:
+def to_command(key: ShareKey, partition: PartitionData) -> WriteState:
     batches = tuple(
         StateBatch(each.first_offset, each.last_offset, each.delivery_state, each.delivery_count)
-        for each in asked.state_batches
+        for each in partition.state_batches
     )
     return WriteState(
-        key, asked.state_epoch, asked.leader_epoch, asked.start_offset, asked.delivery_complete_count, batches
+        key,
+        partition.state_epoch,
+        partition.leader_epoch,
+        partition.start_offset,
+        partition.delivery_complete_count,
+        batches,
     )
 
 
-def row(index: int, code: ErrorCode) -> PartitionResult:
+def partition_result(index: int, code: ErrorCode) -> PartitionResult:
     return PartitionResult(partition=index, **outcome(code))
 
 
 def refuse(
     _ctx: Context, request: WriteShareGroupStateRequest, error: ApiError
 ) -> WriteShareGroupStateResponse:
-    """The whole request failed."""
     return WriteShareGroupStateResponse(
         results=all_refused(request, PartitionResult, WriteStateResult, error)
     )

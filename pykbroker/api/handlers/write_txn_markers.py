@@ -1,9 +1,10 @@
-"""WriteTxnMarkers (key 27): another broker's coordinator, or an administrator with a hanging transaction, ends transactions.
+"""WriteTxnMarkers (key 27): write commit or abort markers to this broker's partitions.
 
-The answer comes when the markers are replicated. v1: flexible. v2: version of the transactions, from 2 on markers come in an
-epoch above that of the records (KIP-1228).
+Another broker's transaction coordinator sends it, or an administrator who aborts a hanging transaction. The response is
+sent once the markers are replicated. It has one entry per producer, and none for a marker without partitions.
 
-The answer has one entry for each producer, whatever number of markers named it, and none for a marker without partitions.
+Versions: v1 is flexible. v2 adds the transaction version; from transaction version 2 on, a marker has a higher producer
+epoch than its records (KIP-1228).
 """
 
 from __future__ import annotations
@@ -32,61 +33,64 @@ from wire.records.markers import EndMarker
 
 
 async def handle(ctx: Context, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
-    markers = await ctx.compute(named_by_each, request.markers)
-    found = await together(Turns(ctx.broker.clock), partial(write, ctx), markers)
-    return await ctx.compute(response, [each.producer_id for each in request.markers], found)
+    markers = await ctx.compute(with_partitions, request.markers)
+    results = await together(Turns(ctx.broker.clock), partial(write, ctx), markers)
+    return await ctx.compute(build_response, [each.producer_id for each in request.markers], results)
 
 
-async def write(ctx: Context, asked: tuple[WritableTxnMarker, list[TopicPartition]]) -> Codes:
-    marker, partitions = asked
-    ending = Ending(
+async def write(ctx: Context, entry: tuple[WritableTxnMarker, list[TopicPartition]]) -> Codes:
+    marker, partitions = entry
+    txn_marker = Ending(
         Producer(marker.producer_id, marker.producer_epoch),
         EndMarker(marker.transaction_result, marker.coordinator_epoch),
         marker.transaction_version,
     )
-    codes = await ctx.broker.transactions.markers.write_here(ending, partitions)
-    return await ctx.compute(told_of, ctx.version, codes)
+    codes = await ctx.broker.transactions.markers.write_here(txn_marker, partitions)
+    return await ctx.compute(to_client_codes, ctx.version, codes)
 
 
-def told_of(version: int, codes: Codes) -> Codes:
+def to_client_codes(version: int, codes: Codes) -> Codes:
     return {partition: told("WriteTxnMarkers", version, code) for partition, code in codes.items()}
 
 
-def named_by_each(
+def with_partitions(
     markers: Iterable[WritableTxnMarker],
 ) -> list[tuple[WritableTxnMarker, list[TopicPartition]]]:
-    return [(marker, named(marker)) for marker in markers]
+    return [(marker, marker_partitions(marker)) for marker in markers]
 
 
-def named(marker: WritableTxnMarker) -> list[TopicPartition]:
-    """Each partition once."""
+def marker_partitions(marker: WritableTxnMarker) -> list[TopicPartition]:
+    """Return the marker's distinct partitions."""
     return list(distinct((topic.name, index) for topic in marker.topics for index in topic.partition_indexes))
 
 
-def response(producer_ids: Iterable[int], found: Iterable[Codes]) -> WriteTxnMarkersResponse:
-    """found: for each marker."""
+def build_response(producer_ids: Iterable[int], results: Iterable[Codes]) -> WriteTxnMarkersResponse:
+    """Build the response from each marker's producer ID and error codes."""
     by_producer: dict[int, Codes] = {}
-    for producer_id, codes in zip(producer_ids, found, strict=True):
+    for producer_id, codes in zip(producer_ids, results, strict=True):
         if codes:
             by_producer.setdefault(producer_id, {}).update(codes)
     return WriteTxnMarkersResponse(
         markers=[
-            WritableTxnMarkerResult(producer_id=producer_id, topics=rows(codes))
+            WritableTxnMarkerResult(producer_id=producer_id, topics=topic_results(codes))
             for producer_id, codes in by_producer.items()
         ]
     )
 
 
-def rows(codes: Codes) -> list[WritableTxnMarkerTopicResult]:
+def topic_results(codes: Codes) -> list[WritableTxnMarkerTopicResult]:
     topics: dict[str, list[WritableTxnMarkerPartitionResult]] = {}
     for (name, index), code in codes.items():
         row = WritableTxnMarkerPartitionResult(partition_index=index, error_code=code)
         topics.setdefault(name, []).append(row)
-    return [WritableTxnMarkerTopicResult(name=name, partitions=found) for name, found in topics.items()]
+    return [
+        WritableTxnMarkerTopicResult(name=name, partitions=partitions) for name, partitions in topics.items()
+    ]
 
 
 def refuse(_ctx: Context, request: WriteTxnMarkersRequest, error: ApiError) -> WriteTxnMarkersResponse:
     markers = request.markers
-    return response(
-        [each.producer_id for each in markers], [dict.fromkeys(named(each), error.code) for each in markers]
+    return build_response(
+        [each.producer_id for each in markers],
+        [dict.fromkeys(marker_partitions(each), error.code) for each in markers],
     )

@@ -158,8 +158,8 @@ async def test_who_logs_in_where_there_are_no_logins_is_told_what_helps(cluster:
         log.removeHandler(handler)
     assert answer.error_code == ErrorCode.ILLEGAL_SASL_STATE
     said = ",".join(answer.mechanisms)
-    assert said == "none, since this port has no logins, so set security.protocol=PLAINTEXT"
+    assert said == "none, since this port has no SASL, so set security.protocol=PLAINTEXT"
     assert len(said) <= 32 * len(answer.mechanisms), "librdkafka cuts the rest"
     assert len(told) == 4
-    assert "listener PLAINTEXT has no logins; a client needs security.protocol=PLAINTEXT there" in told[0]
+    assert "listener PLAINTEXT does not use SASL; a client needs security.protocol=PLAINTEXT there" in told[0]
     assert told[3].endswith("(for the 10th time)")

@@ -17,8 +17,8 @@ BUGS = (
         edits=(
             Edit(
                 METADATA,
-                "if asked is None or (ctx.version == 0 and not asked and asked is not NO_TOPICS):",
-                "if not asked:",
+                "if requested is None or (ctx.version == 0 and not requested and requested is not NO_TOPICS):",
+                "if not requested:",
             ),
         ),
     ),

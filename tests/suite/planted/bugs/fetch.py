@@ -16,7 +16,7 @@ BUGS = (
         says="A consumer of several partitions never gets past a batch larger than max_bytes, unless it is in the first.",
         stands_for="redpanda-data/redpanda#1532",
         blind=True,
-        edits=(Edit(READING, "left, isolation, reading.byte_count)", "left, isolation, len(answers))"),),
+        edits=(Edit(READING, "isolation, fetch_pass.byte_count", "isolation, len(responses)"),),
     ),
     Bug(
         "only-the-first-partition-wakes",
@@ -48,8 +48,8 @@ BUGS = (
         edits=(
             Edit(
                 FETCH,
-                "Reading())\n    if is_enough(ctx, request, reading)",
-                "Reading())\n    if plan.session or is_enough(ctx, request, reading)",
+                "Reading())\n    if can_complete(ctx, request, fetch_pass)",
+                "Reading())\n    if plan.session or can_complete(ctx, request, fetch_pass)",
             ),
         ),
     ),
@@ -106,6 +106,6 @@ BUGS = (
         apis=("Fetch",),
         says="A client with an old leader epoch is told the leader's id but not where it is.",
         blind=True,
-        edits=(Edit(FETCH, "if ctx.version >= 16 and at_once:", "if ctx.version > 16 and at_once:"),),
+        edits=(Edit(FETCH, "if ctx.version >= 16 and respond_now:", "if ctx.version > 16 and respond_now:"),),
     ),
 )

@@ -32,7 +32,7 @@ BUGS = (
                 "    command = Heartbeat(",
                 "    from pykbroker.api.handlers.join_group import JOINED\n\n"
                 "    if JOINED.get(request.member_id, ctx.connection) is not ctx.connection:\n"
-                "        return answer(ErrorCode.UNKNOWN_MEMBER_ID)\n"
+                "        return build_response(ErrorCode.UNKNOWN_MEMBER_ID)\n"
                 "    command = Heartbeat(",
             ),
         ),
@@ -142,7 +142,7 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/handlers/leave_group.py",
-                "error = result.error or next((left.error for left in result.members if left.error), result.error)",
+                "error = result.error or next((each.error for each in result.members if each.error), result.error)",
                 "error = result.error",
             ),
         ),
