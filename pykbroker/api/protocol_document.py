@@ -79,7 +79,7 @@ def _lines() -> Iterator[str]:
 def _supported_row(api: Api, request: Message, response: Message) -> str:
     remarks = []
     if api.lowest > request.versions.first:
-        remarks.append(f"below {api.lowest} gone since Kafka 4.0 (KIP-896)")
+        remarks.append(f"versions below {api.lowest} are not supported")
     if api.highest < request.versions.last:
         remarks.append(f"versions above {api.highest} are not supported")
     supported = Versions(api.lowest, api.highest)

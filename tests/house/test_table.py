@@ -63,3 +63,8 @@ def test_a_handler_begins_with_its_api() -> None:
 def test_the_page_of_the_protocol_is_fresh() -> None:
     """After a change: python -m pykbroker.api.protocol_document > docs/generated/protocol.md"""
     assert (ROOT / "docs" / "generated" / "protocol.md").read_text() == page()
+
+
+def test_protocol_page_names_the_unsupported_versions() -> None:
+    (row,) = (line for line in page().splitlines() if line.startswith("| 78 | ShareFetch |"))
+    assert row.endswith("| versions below 1 are not supported |")
