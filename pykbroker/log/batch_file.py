@@ -1,11 +1,11 @@
-"""Large batches are written by the thread that checks them, and begin a segment of their own.
+"""Large batches, which the validating thread writes to a temporary file that then becomes a new segment.
 
-An append is done at once, and everybody else waits for it: 80 MB take 70 ms. So these bytes are written before, beside the
-log's segments, into a file that the next start would remove. The append itself adds the 16 bytes in front that only the log
-knows (offset, leader epoch), and gives the file the name of a new segment. Whenever the process dies, the batch is in the
-log as a whole or not at all.
+An append blocks the event loop, and writing 80 MB takes 70 ms. So the bytes are written in advance to a .tmp file in
+the log's directory, which the next startup would remove. The append only writes the 16-byte prefix with the offset and
+leader epoch, and renames the file. After a crash, the batch is either completely in the log or not at all.
 
-The file goes when the log does not take it: because the batch is refused, or its client has gone, or the disk is full.
+The file is deleted if the log does not take it, because the batch is rejected, the client disconnects or the disk is
+full.
 """
 
 from __future__ import annotations
@@ -18,20 +18,23 @@ from pykbroker.machine.files import Buffer, Files
 from wire.records.batch import PREFIX_SIZE, BatchHeader
 
 LARGE = 8 * 1024 * 1024
-"""Bytes, which take some milliseconds to write. With smaller ones a log would have very many segments."""
+"""Writing this much takes a few milliseconds. A lower threshold would create too many segments."""
 TEMPORARY_SUFFIX = ".tmp"
 _numbers = count()
 
 
 class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
-    """What `check` has given for a batch (validate.Checked), which stands in a file, too; or batches that follow each other.
+    """A `ValidatedBatch`, or consecutive batches from a leader, that was also written to a temporary file.
 
-    directory: of the log that it was written for. found: position and header of each batch, where a leader has sent them.
+    Attributes:
+        directory: The path of the log that the file was written for.
+        batches: (position, header) of each batch, if they come from a leader.
     """
 
     directory = ""
     found: Sequence[tuple[int, BatchHeader]] = ()
-    _failure: tuple[object, ...] = ()  # of an OSError, which itself would keep all this in memory
+    # the arguments of an OSError; the error itself would keep the batch in memory
+    _failure: tuple[object, ...] = ()
     _path = ""
     _files: Files
 
@@ -42,7 +45,7 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
         return header
 
     def write(self, files: Files, directory: str) -> BatchFile:
-        """Writes the file. May be called in any thread."""
+        """Write the file, in any thread. An error is kept for `path` to raise."""
         _, size, tail = self
         self._files, self.directory = files, directory
         self._path = f"{directory}/batch-{next(_numbers)}{TEMPORARY_SUFFIX}"
@@ -59,7 +62,7 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
         return self
 
     def path(self) -> str:
-        """Of the file. Raises: OSError if it could not be written."""
+        """Return the file's path, or raise OSError if it could not be written."""
         if self._failure:
             raise OSError(*self._failure)
         return self._path
@@ -70,4 +73,4 @@ class BatchFile(tuple[BatchHeader, int, list[Buffer]]):
 
     def __del__(self) -> None:
         if self._path:
-            self._remove()  # which does nothing once it is a segment's
+            self._remove()  # does nothing once the file was renamed to a segment

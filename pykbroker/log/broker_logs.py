@@ -1,13 +1,15 @@
-"""The logs of a broker: opened when somebody asks for them, made, deleted, and set aside.
+"""The logs of a broker: opening, creating, deleting and setting them aside. Kafka counterpart: LogManager.
 
-A start opens no log. `resting` has those that are on the disk, and `wake` opens one when somebody asks for it: of ten
-thousand most are never asked for.
+A log is in one of three states:
 
-One bad log never keeps the others from being served: what cannot be opened stays as it is, `unopened` says why, and `create`
-tries again. A checkpoint has no entry for it, so that the next start recovers it whatever the other logs allow.
+- Deferred: it is on disk but not open yet. Startup opens no logs, because most of ten thousand may never be used.
+- Open.
+- Offline: it could not be opened, or has failed. This never affects other logs. Its files stay as they are, and
+  `create` tries again. It has no checkpointed recovery point, so the next startup recovers it even after a clean
+  shutdown.
 
-A log that is deleted gets a name by which the next start removes it, and `purge` removes it sooner. What may hold the only
-copy of something is set aside instead, under a name that no start looks at (log_names.py).
+Deleting a log renames its directory, which `purge` or the next startup then removes. A log that may hold the only copy
+of some records is set aside instead, under a name that startup ignores (log_names.py).
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ logger = get_logger(__name__)
 
 FIRST_SEGMENT = offset_name(0) + LOG_SUFFIX
 MOST_PREFERRED = 10_000
-FRESH = {  # the files of a log that nobody has written to
+FRESH = {  # the files of a log that was never written to
     FIRST_SEGMENT,
     offset_name(0) + INDEX_SUFFIX,
     offset_name(0) + TIME_INDEX_SUFFIX,
@@ -46,10 +48,13 @@ FRESH = {  # the files of a log that nobody has written to
 class BrokerLogs:
     """The logs in all log directories.
 
-    resting: logs that are not open yet, and the directories that hold one of that name. unopened: those that could not be
-    opened, and why. doubtful: those that were longer, as a checkpoint knows, or are copies.
-    moves: those that are being copied to another directory. doomed: directories that `purge` removes.
-    cordoned: paths of directories that take no new logs.
+    Attributes:
+        deferred: For each log that is not open yet, the log directories that contain one with its name.
+        offline: The error for each log that could not be opened.
+        suspect: Logs that may lack records, because they are shorter than a checkpoint says or were copied by hand.
+        moves: The log directory moves in progress.
+        pending_deletion: The paths that `purge` will remove.
+        cordoned: The paths of the log directories that accept no new logs.
     """
 
     def __init__(self, files: Files, pool: FilePool, dirs: list[LogDir]) -> None:
@@ -65,37 +70,36 @@ class BrokerLogs:
         self.doomed: list[str] = []
         self.cordoned: frozenset[str] = frozenset()
 
-    # opening and making
+    # Opening and creating
 
     def get(self, topic: str, partition: int) -> Log | None:
         return self.logs.get((topic, partition))
 
     def is_new(self, key: TopicPartition) -> bool:
-        """Whether nothing was written to a log that is open."""
+        """Return whether the log is open and was never written to."""
         log = self.logs.get(key)
         return log is not None and log.log_end_offset == 0
 
     def wake(self, key: TopicPartition, settings: TopicSettings, now_ms: int) -> Log:
-        """Opens a resting log; recovers it if its directory was not left cleanly. Raises: OSError, and it counts as
-        unopened."""
-        holding = self.resting.pop(key)
+        """Open a deferred log, and recover it after an unclean shutdown. If this raises OSError, the log is offline."""
+        locations = self.resting.pop(key)
         try:
-            return self._open_log(key, holding, settings, now_ms, holding[0].clean)
+            return self._open_log(key, locations, settings, now_ms, locations[0].clean)
         except OSError as error:
             self.unopened[key] = error
             raise
 
     def _open_log(
-        self, key: TopicPartition, holding: list[LogDir], settings: TopicSettings, now_ms: int, clean: bool
+        self, key: TopicPartition, locations: list[LogDir], settings: TopicSettings, now_ms: int, clean: bool
     ) -> Log:
-        """Opens a log that is on the disk. holding: the directories that hold one of that name. Raises: OSError."""
-        directory, *others = holding
+        """Open an existing log. `locations` are the log directories that contain one with this name."""
+        directory, *others = locations
         path = log_path(directory, key)
         if others:
-            return self._open_latest(key, holding, settings, now_ms)
-        # It must not be made anew, without its records.
+            return self._open_latest(key, locations, settings, now_ms)
+        # `Log.open` would create an empty log in place of the missing one.
         if directory.is_missing or not self.files.exists(path):
-            raise OSError(errno.ENOENT, "it was deleted, moved or unmounted", path)
+            raise OSError(errno.ENOENT, "the log was deleted, moved or unmounted", path)
         points = directory.checkpoints.recovery_points.offsets
         recovered = directory.recovered.pop(key, None)
         try:
@@ -114,43 +118,44 @@ class BrokerLogs:
             raise
         except StartError as error:
             raise OSError(errno.EINVAL, str(error), path) from None
-        except Exception as error:  # damage that nobody has thought of yet
+        except Exception as error:  # an unforeseen kind of corruption
             raise OSError(errno.EIO, f"{type(error).__name__}: {error}", path) from error
-        # Whoever cuts a log bounds these as well (offsets_file.py).
-        reached = max(points.get(key, 0), directory.checkpoints.high_watermarks.offsets.get(key, 0))
-        if log.log_end_offset < reached or (directory.is_in_place and is_copy(self.files, path)):
+        # Every truncation also caps these checkpoints (offsets_file.py), so a shorter log has lost records.
+        checkpointed = max(points.get(key, 0), directory.checkpoints.high_watermarks.offsets.get(key, 0))
+        if log.log_end_offset < checkpointed or (directory.is_in_place and is_copy(self.files, path)):
             self.doubtful.add(key)
         log.cleaned_upto = directory.checkpoints.cleaned_upto.offsets.get(key, 0)
         directory.logs[key] = self.logs[key] = log
         return log
 
     def _open_latest(
-        self, key: TopicPartition, holding: list[LogDir], settings: TopicSettings, now_ms: int
+        self, key: TopicPartition, locations: list[LogDir], settings: TopicSettings, now_ms: int
     ) -> Log:
-        """A power cut at the end of a move, or somebody's copy by hand, leaves two logs of one name. The one that goes on
-        in the latest leader epoch counts, and the other is set aside. Raises: OSError.
+        """Open the duplicate with the latest leader epoch and end offset, and set the others aside.
+
+        Duplicates come from a power failure at the end of a log directory move, or from a manual copy.
         """
-        found = [(self._open_log(key, [each], settings, now_ms, each.clean), each) for each in holding]
-        found.sort(key=lambda pair: (pair[0].epochs.latest, pair[0].log_end_offset))
-        latest, directory = found.pop()
-        for log, where in found:
-            del where.logs[key]
+        duplicates = [(self._open_log(key, [each], settings, now_ms, each.clean), each) for each in locations]
+        duplicates.sort(key=lambda pair: (pair[0].epochs.latest, pair[0].log_end_offset))
+        latest, directory = duplicates.pop()
+        for log, log_dir in duplicates:
+            del log_dir.logs[key]
             log.abandon()
-            aside = self._free_path(log.path, latest.topic_id or bytes(16))
+            stray_path = self._stray_path(log.path, latest.topic_id or bytes(16))
             try:
-                move_directory(self.files, log.path, aside)
-            except OSError as error:  # its disk takes no writes any more; that of the other one may
+                move_directory(self.files, log.path, stray_path)
+            except OSError as error:  # its disk rejects writes, but the other one may still work
                 logger.error(
-                    "%s stays where it is (%s), and is not used: %s goes on further",
+                    "Ignoring duplicate log %s, which cannot be set aside (%s): %s is more up to date",
                     log.path,
                     error.strerror,
                     latest.path,
                 )
                 continue
             logger.warning(
-                "set %s aside as %s: %s goes on further; remove it if it is not needed",
+                "Set duplicate log %s aside as %s: %s is more up to date. Remove it if it is not needed",
                 log.path,
-                aside,
+                stray_path,
                 latest.path,
             )
         directory.logs[key] = self.logs[key] = latest
@@ -159,35 +164,34 @@ class BrokerLogs:
     def create(
         self, topic: str, partition: int, topic_id: bytes | None, settings: TopicSettings, now_ms: int
     ) -> Log:
-        """A new log, in the directory that holds the fewest; or the one that could not be opened before.
-
-        Raises: OSError.
-        """
+        """Create a log in the directory that has the fewest logs, or reopen it if it is offline."""
         key = topic, partition
         if key in self.unopened:
-            holding = self._holding(key)
-            if holding:
-                return self._open_again(key, holding, settings, now_ms)
+            locations = self._locations(key)
+            if locations:
+                return self._reopen(key, locations, settings, now_ms)
             if not all(map(self.is_there, self.dirs)):
-                raise self.unopened[key]  # it may be in one that comes back
-            del self.unopened[key]  # somebody has removed it
+                raise self.unopened[key]  # the log may be in a directory that will return
+            del self.unopened[key]  # the log was removed by hand
         self.resting.pop(key, None)
-        holding = self._holding(key)
-        if holding:
-            for directory in holding:
-                self._clear_way(log_path(directory, key), topic_id)
-            holding = self._holding(key)
+        locations = self._locations(key)
+        if locations:
+            for directory in locations:
+                self._set_aside_earlier_topic(log_path(directory, key), topic_id)
+            locations = self._locations(key)
         preferred = self._preferred.pop(key, None)
-        here = holding[:1] or self._for_new(key, preferred)
-        self.bound(key, 0)  # what the checkpoints say is of an earlier one
-        for directory in here[:-1]:
+        candidates = locations[:1] or self._dirs_for_new_log(key, preferred)
+        self.bound(key, 0)  # any checkpoint entries belong to an earlier log
+        for directory in candidates[:-1]:
             try:
                 return self._create_in(directory, key, topic_id, settings, now_ms)
-            except OSError as error:  # others need not fail for one bad disk
-                logger.warning("%s-%d is made in another directory: %s", *key, error)
+            except OSError as error:  # one bad disk need not fail the creation
+                logger.warning(
+                    "Failed to create the log for %s-%d, trying another log directory: %s", *key, error
+                )
                 with suppress(OSError):
                     self._remove_tree(log_path(directory, key))
-        return self._create_in(here[-1], key, topic_id, settings, now_ms)
+        return self._create_in(candidates[-1], key, topic_id, settings, now_ms)
 
     def _create_in(
         self,
@@ -197,128 +201,121 @@ class BrokerLogs:
         settings: TopicSettings,
         now_ms: int,
     ) -> Log:
-        """Raises: OSError."""
         log = Log.open(self.files, log_path(directory, key), *key, settings, now_ms, pool=self.pool)
         if topic_id is not None:
             log.set_topic_id(topic_id)
         directory.logs[key] = self.logs[key] = log
         return log
 
-    def _for_new(self, key: TopicPartition, preferred: LogDir | None) -> list[LogDir]:
-        """Directories for a new log, the best one first. Raises: OSError."""
-        there = [each for each in self.dirs if self.is_there(each)]
-        if not there:
+    def _dirs_for_new_log(self, key: TopicPartition, preferred: LogDir | None) -> list[LogDir]:
+        """Return the log directories that can take a new log, the best one first. Raise OSError if there is none."""
+        available = [each for each in self.dirs if self.is_there(each)]
+        if not available:
             raise OSError(errno.ENOENT, f"{self.dirs[0].path} was moved or unmounted", self.dirs[0].path)
-        there = [
-            each for each in there if not each.ignores_case or not self.files.exists(log_path(each, key))
+        available = [
+            each for each in available if not each.ignores_case or not self.files.exists(log_path(each, key))
         ]
-        if not there:
-            why = "it holds the log of a topic whose name differs in capital letters alone"
-            raise OSError(errno.EEXIST, why, log_path(self.dirs[0], key))
-        # Whoever has decided on a log while the last directory was cordoned does not know of that yet.
-        chosen = [each for each in there if each.path not in self.cordoned] or there
+        if not available:
+            reason = "the directory contains the log of a topic whose name differs only in case"
+            raise OSError(errno.EEXIST, reason, log_path(self.dirs[0], key))
+        # If all are cordoned, the replica was assigned before the controller knew that, and still needs a directory.
+        chosen = [each for each in available if each.path not in self.cordoned] or available
         return sorted(chosen, key=lambda directory: (directory is not preferred, len(directory.logs)))
 
     def is_there(self, directory: LogDir) -> bool:
-        """Not if it was moved, or its disk was unmounted: when it is back it would hide what was made at its place."""
+        """Return False if the directory was moved or unmounted. On its return, it would hide logs created at its path."""
         return not directory.is_missing and self.files.exists(f"{directory.path}/{LOCK}")
 
     def prefer(self, key: TopicPartition, directory: LogDir) -> None:
-        """Where a log shall go that is not there yet. Of too many such wishes, the latest count."""
+        """Record the directory for a log that does not exist yet. Beyond the limit, the oldest preference is dropped."""
         if parse_log_name("{}-{}".format(*key)):
             self._preferred.pop(key, None)
             self._preferred[key] = directory
             if len(self._preferred) > MOST_PREFERRED:
                 del self._preferred[next(iter(self._preferred))]
 
-    def _holding(self, key: TopicPartition) -> list[LogDir]:
+    def _locations(self, key: TopicPartition) -> list[LogDir]:
         return [
             directory
             for directory in self.dirs
             if self.files.exists(path := log_path(directory, key))
-            and (not directory.ignores_case or self._is_so_called(path))
+            and (not directory.ignores_case or self._has_exact_name(path))
         ]
 
-    def _is_so_called(self, path: str) -> bool:
-        """Whether what is there has these very letters, and not `Events-0` for `events-0`."""
+    def _has_exact_name(self, path: str) -> bool:
+        """Return whether the directory's name matches in case too, so that `Events-0` is not taken for `events-0`."""
         parent, name = path.rsplit("/", 1)
         return any(name == each for each, _ in self.files.listdir(parent))
 
     @property
     def ignore_case(self) -> bool:
-        """Whether topics must not differ in capital letters alone."""
+        """Whether a log directory is case-insensitive, so that topic names must differ in more than case."""
         return any(directory.ignores_case for directory in self.dirs)
 
-    def _open_again(
-        self, key: TopicPartition, holding: list[LogDir], settings: TopicSettings, now_ms: int
+    def _reopen(
+        self, key: TopicPartition, locations: list[LogDir], settings: TopicSettings, now_ms: int
     ) -> Log:
-        # Nobody knows what the last attempt has left.
-        log = self._open_log(key, holding, settings, now_ms, clean=False)
+        # The last attempt may have left the files in any state.
+        log = self._open_log(key, locations, settings, now_ms, clean=False)
         del self.unopened[key]
         return log
 
     def close_failed(self, key: TopicPartition, error: OSError) -> None:
-        """The log counts as one that could not be opened, so that `create` recovers it."""
+        """Close a log and mark it offline, so that `create` recovers it."""
         self._forget(key)
         self.unopened[key] = error
 
-    def _clear_way(self, path: str, topic_id: bytes | None) -> None:
-        """What a failed deletion left of an earlier topic of the same name must not become the new one's data."""
-        theirs = read_topic_id(self.files, path)
-        if topic_id is not None and theirs is not None and not is_topic(theirs, topic_id):
-            aside = self._free_path(path, theirs)
-            move_directory(self.files, path, aside)
+    def _set_aside_earlier_topic(self, path: str, topic_id: bytes | None) -> None:
+        """Set aside the leftover log of a deleted topic with this name, so that the new topic starts empty."""
+        stored_id = read_topic_id(self.files, path)
+        if topic_id is not None and stored_id is not None and not is_topic(stored_id, topic_id):
+            stray_path = self._stray_path(path, stored_id)
+            move_directory(self.files, path, stray_path)
             logger.warning(
-                "set %s aside as %s: it belongs to an earlier topic of that name; remove it if it is not needed",
+                "Set log %s aside as %s: it belongs to an earlier topic with the same name. Remove it if it is not needed",
                 path,
-                aside,
+                stray_path,
             )
 
-    def _free_path(self, path: str, topic_id: bytes) -> str:
-        """Where a log is set aside: the name has the topic's id, or what follows on it if an earlier log is there."""
+    def _stray_path(self, path: str, topic_id: bytes) -> str:
+        """Return an unused -stray path for a log. It contains the topic ID, incremented until the name is free."""
         number = int.from_bytes(topic_id)
-        while self.files.exists(aside := marked_path(path, number.to_bytes(16), STRAY)):
+        while self.files.exists(stray_path := marked_path(path, number.to_bytes(16), STRAY)):
             number = (number + 1) % 2**128
-        return aside
+        return stray_path
 
-    # deleting and setting aside
+    # Deleting and setting aside
 
     def doom(self, path: str, unique: bytes) -> None:
-        """Renames a log's directory so that the next start removes it if `purge` does not. Raises: OSError."""
-        doomed = marked_path(path, unique, DELETE)
+        """Rename a log's directory to -delete, so that `purge` or the next startup removes it."""
+        deleted_path = marked_path(path, unique, DELETE)
         try:
-            self.files.rename(path, doomed)
+            self.files.rename(path, deleted_path)
         except OSError as error:
             if error.errno != errno.EXDEV:
                 raise
-            self._remove_tree(path)  # see move_directory, which would copy what is to go
+            self._remove_tree(path)  # `move_directory` would first copy the files that are to be deleted
         else:
-            self.doomed.append(doomed)
+            self.doomed.append(deleted_path)
 
     def delete(self, topic: str, partition: int, unique: bytes) -> None:
-        """Closes a log and renames its directory: it is gone for everybody. `purge` removes the files.
-
-        unique: random bytes for the name. Raises: OSError.
-        """
+        """Close a log and schedule its deletion. `unique` are 16 random bytes for the directory's new name."""
         for path in self._forget((topic, partition)):
             self.doom(path, unique)
 
     def set_aside(self, topic: str, partition: int, unique: bytes) -> list[tuple[str, str]]:
-        """Closes a log and keeps it under a name that no start looks at. Returns (path, new path).
-
-        unique: random bytes for the name. Raises: OSError.
-        """
+        """Close a log and rename it to -stray, using the random bytes `unique`. Return the (old, new) paths."""
         moves = [(path, marked_path(path, unique, STRAY)) for path in self._forget((topic, partition))]
-        for path, aside in moves:
-            move_directory(self.files, path, aside)
+        for path, stray_path in moves:
+            move_directory(self.files, path, stray_path)
         return moves
 
     def is_unused(self, key: TopicPartition) -> bool:
-        """Whether nothing was ever written to a log that is not open. Raises nothing: what cannot be read is none such."""
-        return all(self.holds_nothing(log_path(directory, key)) for directory in self._holding(key))
+        """Return whether a log that is not open was never written to. An unreadable log counts as used."""
+        return all(self.holds_nothing(log_path(directory, key)) for directory in self._locations(key))
 
     def holds_nothing(self, path: str) -> bool:
-        """The same for a directory of any name."""
+        """Return whether `path`, whatever its name, is the directory of a log that was never written to."""
         try:
             names = {name.removesuffix(".tmp") for name, _ in self.files.listdir(path)}
             return names <= FRESH and (
@@ -328,16 +325,16 @@ class BrokerLogs:
             return False
 
     def topic_id(self, key: TopicPartition) -> bytes | None:
-        """What the directory of a log that rests says; None if it says nothing that makes sense. Raises: OSError."""
-        return next((read_topic_id(self.files, log_path(each, key)) for each in self._holding(key)), None)
+        """Return the topic ID of a deferred log, or None if its partition.metadata is missing or corrupt."""
+        return next((read_topic_id(self.files, log_path(each, key)) for each in self._locations(key)), None)
 
     def _forget(self, key: TopicPartition) -> list[str]:
-        """The log is none of ours any more; returns where it is: two places for one that is there twice."""
+        """Stop tracking a log and close it. Return its path, or several if it has duplicates."""
         self.resting.pop(key, None)
         self.unopened.pop(key, None)
         log = self.logs.pop(key, None)
         if log is None:
-            return [log_path(directory, key) for directory in self._holding(key)]
+            return [log_path(directory, key) for directory in self._locations(key)]
         log.abandon()
         for directory in self.dirs:
             directory.logs.pop(key, None)
@@ -345,15 +342,16 @@ class BrokerLogs:
 
     @property
     def has_deleted(self) -> bool:
-        """Whether there is something for `purge`."""
+        """Whether `purge` has anything to remove."""
         return bool(self.doomed)
 
     def purge(self, between: Callable[[], None] = lambda: None) -> int:
-        """Removes what was deleted; may run in another thread than the logs' (it touches only renamed directories).
+        """Remove the directories of deleted logs, and return their number. This may run in a worker thread.
 
-        between: called before each directory. What it raises ends the work: the next start removes what is left.
-        Returns the number of directories. Raises: the first OSError, when all others are removed; those that failed are
-        tried again the next time.
+        `between` is called before each directory, and may raise to abort. The next startup then removes the rest.
+
+        Raises:
+            OSError: The first error, after all other directories were removed. The next call retries the failed ones.
         """
         count = 0
         failed: list[tuple[str, OSError]] = []
@@ -364,7 +362,7 @@ class BrokerLogs:
                 self._remove_tree(path)
                 count += 1
             except OSError as error:
-                if self.files.exists(path):  # else somebody has removed it by hand
+                if self.files.exists(path):  # otherwise it was removed by hand
                     failed.append((path, error))
         self.doomed += [path for path, _ in failed]
         if failed:
@@ -372,7 +370,7 @@ class BrokerLogs:
         return count
 
     def _remove_tree(self, path: str) -> None:
-        # So partition.metadata tells to the last whose it is.
+        # In sorted order, partition.metadata goes last, so a partly removed log still names its topic.
         for name, is_directory in sorted(self.files.listdir(path)):
             if is_directory:
                 self._remove_tree(f"{path}/{name}")
@@ -380,22 +378,23 @@ class BrokerLogs:
                 self.files.unlink(f"{path}/{name}")
         self.files.rmdir(path)
 
-    # what the checkpoints say of one
+    # Checkpoint entries
 
     def note_cut(self, log: Log) -> None:
-        """After every `Log.truncate_to`, before the log is appended to.
+        """Cap the log's checkpoints at its new end offset. Call this after every truncation, before the next append.
 
-        Raises: OSError; then the log takes nothing more until it was opened anew: a crash would not recover all of it.
+        Raises:
+            OSError: The log then rejects appends until it is reopened, because recovery would trust unflushed records.
         """
         with log.cutting():
             self.bound((log.topic, log.partition), log.log_end_offset)
 
     def bound(self, key: TopicPartition, most: int) -> None:
-        """No checkpoint says more of this log than that it reaches to `most`, and none that it was recovered."""
+        """Lower the log's entries in all checkpoints to at most `max_offset`, and forget that it was recovered."""
         for directory in self.dirs:
             directory.recovered.pop(key, None)
             directory.checkpoints.bound(key, most)
 
     def high_watermark(self, key: TopicPartition) -> int:
-        """As the last checkpoint has it; 0 if it has none."""
+        """Return the checkpointed high watermark, or 0 if there is none."""
         return max(directory.checkpoints.high_watermarks.offsets.get(key, 0) for directory in self.dirs)

@@ -1,6 +1,7 @@
-"""Kafka's small text files: checkpoints, meta.properties, partition.metadata, the mark of a clean shutdown.
+"""The formats of Kafka's small text files: checkpoints, meta.properties, partition.metadata and .kafka_cleanshutdown.
 
-A checkpoint is a version line (0), a line with the number of entries, and a line per entry with fields between spaces.
+A checkpoint has a line with the version (0), a line with the number of entries, and one line of space-separated fields
+per entry. Kafka counterparts: CheckpointFile, PartitionMetadataFile and CleanShutdownFileHandler.
 """
 
 from __future__ import annotations
@@ -15,39 +16,39 @@ RECOVERY_POINTS = "recovery-point-offset-checkpoint"
 LOG_STARTS = "log-start-offset-checkpoint"
 HIGH_WATERMARKS = "replication-offset-checkpoint"
 CLEANED_UPTO = "cleaner-offset-checkpoint"
-RECOVERED = "recovered-offset-checkpoint"  # ours
+RECOVERED = "recovered-offset-checkpoint"  # pykbroker only
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 META_PROPERTIES = "meta.properties"
 PARTITION_METADATA = "partition.metadata"
 PLACE = "place"
 
 DAMAGED_BITS = 12
-"""The most by which a topic id may differ from itself: two characters of its text. Other ids do by chance once in 10^22."""
+"""The most bits in which a corrupted topic ID may differ: two characters of its text. Random IDs do so once in 10^22."""
 
 
 def format_checkpoint(lines: Iterable[str]) -> bytes:
-    """A checkpoint file with one entry per line."""
-    listed = list(lines)
-    return "\n".join(("0", str(len(listed)), *listed, "")).encode()
+    entries = list(lines)
+    return "\n".join(("0", str(len(entries)), *entries, "")).encode()
 
 
 def parse_checkpoint(data: bytes, fields: int) -> Iterator[list[str]]:
-    """The entries of a checkpoint, each with `fields` fields. An empty file, as Kafka makes one, has none.
+    """Yield the entries of a checkpoint, each with `fields` fields. An empty file, which Kafka creates, has none.
 
-    Raises: ValueError where the file is not one.
+    Raises:
+        ValueError: The file is corrupt.
     """
     lines = data.decode("utf-8").splitlines()
     if not lines:
         return
     if not data.endswith(b"\n"):
-        raise ValueError("the last line is cut off")  # where a digit is missing, an offset is another offset
+        raise ValueError("the last line is incomplete")  # an offset that lacks a digit would still parse
     if lines[0].strip() != "0":
         raise ValueError(f"unknown checkpoint version {lines[0]!r}")
     if len(lines) < 2:
         return
     expected = int(lines[1])
     if len(lines) - 2 != expected:
-        raise ValueError(f"{len(lines) - 2} entries where {expected} are announced")
+        raise ValueError(f"expected {expected} entries, found {len(lines) - 2}")
     for line in lines[2:]:
         parts = line.split()
         if len(parts) != fields:
@@ -56,10 +57,7 @@ def parse_checkpoint(data: bytes, fields: int) -> Iterator[list[str]]:
 
 
 def read_offsets(files: Files, directory: str, name: str) -> dict[TopicPartition, int]:
-    """The offsets of a checkpoint file, by topic and partition; {} if there is none.
-
-    Raises: ValueError where the file is not one.
-    """
+    """Return the offsets in a checkpoint file, or {} if it is missing. Raise ValueError if it is corrupt."""
     try:
         data = files.read(f"{directory}/{name}")
     except FileNotFoundError:
@@ -68,34 +66,30 @@ def read_offsets(files: Files, directory: str, name: str) -> dict[TopicPartition
 
 
 def format_offsets(offsets: dict[TopicPartition, int]) -> bytes:
-    """A checkpoint file that holds these offsets."""
     return format_checkpoint(f"{topic} {index} {offset}" for (topic, index), offset in offsets.items())
 
 
 def format_meta_properties(broker_id: int, cluster_id: str) -> bytes:
-    """meta.properties in version 0, which brokers with ZooKeeper write and read."""
+    """Return meta.properties in version 0, which Kafka uses in ZooKeeper mode."""
     return f"#\ncluster.id={cluster_id}\nversion=0\nbroker.id={broker_id}\n".encode()
 
 
-def format_partition_metadata(topic_id: bytes, place: str = "") -> bytes:
-    """place: `Files.identity` of the very file, which no copy of it has. Apache Kafka does not read so far."""
-    own = f"\n{PLACE}: {place}" if place else ""
-    return f"version: 0\ntopic_id: {format_uuid(topic_id)}{own}".encode()
+def format_partition_metadata(topic_id: bytes, identity: str = "") -> bytes:
+    """Return partition.metadata. `identity` is the file's own `Files.identity`, which no copy shares. Kafka ignores it."""
+    extra = f"\n{PLACE}: {identity}" if identity else ""
+    return f"version: 0\ntopic_id: {format_uuid(topic_id)}{extra}".encode()
 
 
 def parse_partition_metadata(data: bytes) -> bytes:
-    """The topic id, 16 bytes.
-
-    Raises: ValueError where the file is not one.
-    """
+    """Return the 16-byte topic ID. Raise ValueError if the file is corrupt."""
     fields = dict(line.partition(": ")[::2] for line in data.decode("utf-8").splitlines())
     if fields.get("version") != "0" or "topic_id" not in fields:
-        raise ValueError("no version 0 or no topic_id in partition.metadata")
+        raise ValueError("partition.metadata lacks version 0 or a topic_id")
     return parse_uuid(fields["topic_id"])
 
 
 def read_topic_id(files: Files, directory: str) -> bytes | None:
-    """The topic id in a log's partition.metadata; None if there is none that makes sense."""
+    """Return the topic ID in a log's partition.metadata, or None if the file is missing or corrupt."""
     try:
         return parse_partition_metadata(files.read(f"{directory}/{PARTITION_METADATA}"))
     except (FileNotFoundError, ValueError):
@@ -103,34 +97,33 @@ def read_topic_id(files: Files, directory: str) -> bytes | None:
 
 
 def is_copy(files: Files, directory: str) -> bool:
-    """Whether a log's partition.metadata stands elsewhere than it was written. Raises: OSError."""
+    """Return whether a log's partition.metadata is a copy of the file that the broker wrote."""
     path = f"{directory}/{PARTITION_METADATA}"
     try:
-        _, has_place, place = files.read(path).decode("latin-1").partition(f"\n{PLACE}: ")
+        _, has_identity, identity = files.read(path).decode("latin-1").partition(f"\n{PLACE}: ")
     except FileNotFoundError:
         return False
-    return bool(has_place) and place != files.identity(path)
+    return bool(has_identity) and identity != files.identity(path)
 
 
-def is_topic(found: bytes | None, topic_id: bytes) -> bool:
-    """Whether what partition.metadata says may mean this topic: a file that cannot be right proves nothing.
+def is_topic(stored_id: bytes | None, topic_id: bytes) -> bool:
+    """Return whether the ID from partition.metadata may be `topic_id`. A missing or corrupt one (None) proves nothing.
 
-    found: None where the file makes no sense. Ids are random, and two of them differ in some 60 of 128 bits; one that
-    differs in a few is the same id, damaged. Taken for another topic's, the log would be set aside and an empty one take
-    its place.
+    IDs are random, so two of them differ in about half of their 128 bits. One that differs in only a few is the same
+    ID, corrupted. If it were taken for another topic's, the log would be set aside and replaced by an empty one.
     """
-    if found is None:
+    if stored_id is None:
         return True
-    differing = int.from_bytes(found, "big") ^ int.from_bytes(topic_id, "big")
+    differing = int.from_bytes(stored_id, "big") ^ int.from_bytes(topic_id, "big")
     return differing.bit_count() <= DAMAGED_BITS
 
 
 def write_topic_id(files: Files, directory: str, topic_id: bytes, *, durable: bool = False) -> None:
-    """Replaces a log's partition.metadata. Raises: OSError."""
+    """Replace a log's partition.metadata."""
     path = f"{directory}/{PARTITION_METADATA}"
     replace_whole(files, path, lambda new: format_partition_metadata(topic_id, files.identity(new)), durable)
 
 
 def format_clean_shutdown(broker_epoch: int) -> bytes:
-    """The mark's content (KIP-966); Kafka before 3.8 looks only whether the file is there."""
+    """Return the content of the clean shutdown file (KIP-966). Kafka before 3.8 only checks that the file exists."""
     return f'{{"version":0,"brokerEpoch":{broker_epoch}}}'.encode()

@@ -1,30 +1,31 @@
-"""What compaction decides: what of a log is dirty, whether it is worth a pass, how far a new segment is filled, what stays.
+"""The decisions of log compaction: when to compact a log, how to group its segments, and which records to keep.
 
-Theory of operation. A log with cleanup.policy=compact keeps the last record of each key. It has a clean head, cleaned by
-earlier passes, and a dirty rest; where the one ends is the first dirty offset, kept in cleaner-offset-checkpoint. A pass
+A log with cleanup.policy=compact keeps the last record of each key. The first dirty offset, which is stored in
+cleaner-offset-checkpoint, separates the part that earlier passes have cleaned from the dirty part. A pass has two
+steps:
 
-1. reads the keys of the dirty part into a map from key to last offset (up to the memory that log.cleaner.dedupe.buffer.size
-   gives; the pass then reaches as far as the map, and another one follows);
-2. copies all segments up to there, from the log's start, without the records whose key the map knows at a higher offset.
-   One follows the other into the same new segment as long as there is room.
+1. Build an offset map, from key to last offset, of the dirty part. If log.cleaner.dedupe.buffer.size is exhausted, the
+   pass ends where the map ends, and another one follows.
+2. Copy the segments from the log start to that point, without the records whose key has a higher offset in the map.
+   Consecutive segments are merged as long as they fit into one.
 
-Never touched: the active segment, what is above the high watermark, and all from the first segment on that holds a record
-younger than min.compaction.lag.ms.
+Invariants:
 
-A record without a value, a tombstone, is the last of its key until it goes itself. The pass that first copies it gives its
-batch a delete horizon, delete.retention.ms ahead (KIP-534); a pass after that time leaves it out. So a reader that gets from
-the log's start to its end within delete.retention.ms sees every deletion. A replica is such a reader, too, and may
-be away for any time: it would keep the value that was deleted, and lead with it one day. So tombstones and markers outlive
-their horizon while a replica is not in sync.
+1. A pass never touches the active segment, offsets from the last stable offset on, or anything from the first segment
+   with a record that is younger than min.compaction.lag.ms.
+2. The first pass that copies a tombstone gives its batch a delete horizon, delete.retention.ms ahead (KIP-534). Only a
+   pass after that time removes it. So a consumer that reads the whole log within delete.retention.ms sees every
+   deletion.
+3. Tombstones and transaction markers outlive their horizon while any replica is out of sync. A replica can be offline
+   for any length of time, and would otherwise keep a deleted value and serve it once it becomes the leader.
+4. A batch keeps its base and last offsets. A batch with no records left is removed, except in the next two cases, where
+   its header stays.
+5. The last batch of each known producer stays, so that its sequence number and epoch survive a replay of the log.
+6. The last batch of each new segment stays, so that there is no gap between segments. Readers and recovery then need
+   not know that the log is compacted. (Kafka keeps only the last batch of a pass.)
 
-Batches keep base and last offset. One in which nothing is left goes, but for two kinds, which stay as bare headers: the last
-batch of each producer that is still known, because its sequence or its epoch has to survive a replay of the log, and the
-last one of each new segment, so that segments go on to meet without a hole. (Kafka keeps the last one of a pass. With it at
-every segment a reader and a recovery need not know that the log is compacted.)
-
-What aborted transactions wrote goes, and markers go after it: see compaction_transactions.py.
-
-Everything here is pure; the files are compaction_pass.py's. Kafka's counterparts are Cleaner and LogCleanerManager.
+compaction_transactions.py covers aborted records and markers. This module does no I/O; compaction_pass.py does. Kafka
+counterparts: Cleaner and LogCleanerManager.
 """
 
 from __future__ import annotations
@@ -41,40 +42,40 @@ from wire.records.record import unpack_records
 from wire.records.retain import empty_batch, retain_records
 
 MOST_SEGMENTS = 50
-"""Segments that become one at once: the loop renames three files of each in one go."""
+"""The most segments that are merged into one. The event loop renames three files of each without yielding."""
 
 KEY_COST = 150
-"""Bytes that a key costs in the map beside its own length: measured, see docs/decisions/0007-compaction.md."""
+"""The bytes that a map entry takes in addition to its key, as measured in docs/decisions/0007-compaction.md."""
 
 PARTS = 256
-"""Dicts that make up the map of keys."""
+"""The number of dicts in an offset map."""
 
 
 class Uncleanable(Exception):
-    """A log that cannot be compacted, and why. It stays as it is."""
+    """The log cannot be compacted, and stays as it is."""
 
 
 class SealedSegment(NamedTuple):
-    """A sealed segment as a pass sees it."""
+    """What a pass needs to know about a sealed segment."""
 
     base_offset: int
     size: int  # bytes
-    next_base: int  # where the following segment begins
-    newest_ms: int  # largest timestamp in it, -1 if none
-    first_ms: int  # max_timestamp of its first batch, -1 if none
+    next_base: int  # the base offset of the next segment
+    newest_ms: int  # the largest timestamp, or -1
+    first_ms: int  # the max_timestamp of the first batch, or -1
 
 
 class Due(NamedTuple):
-    """What a pass over a log would do. Offsets are where segments begin, but for first_dirty."""
+    """The range that a pass would clean, and whether it is due. `first_uncleanable` is a segment's base offset."""
 
     first_dirty: int
     first_uncleanable: int
-    ratio: float  # dirty bytes in all that can be cleaned
+    ratio: float  # dirty bytes / (clean + dirty bytes), up to `first_uncleanable`
     is_due: bool
 
 
 def first_dirty_offset(checkpointed: int, log_start: int, log_end: int) -> int:
-    """Where the dirty part begins. A checkpoint outside of the log says nothing: all of it is dirty."""
+    """Return the start of the dirty part. If the checkpoint is outside the log, the whole log is dirty."""
     return checkpointed if log_start <= checkpointed <= log_end else log_start
 
 
@@ -85,9 +86,9 @@ def look(
     settings: TopicSettings,
     now_ms: int,
 ) -> Due:
-    """Whether a log is worth a pass. sources: all segments but the active one.
+    """Decide whether a log is due for compaction (Kafka: LogCleanerManager.cleanableOffsets).
 
-    stable_offset: below it nothing changes any more. (LogCleanerManager.cleanableOffsets, LogToClean)
+    `sources` are all segments but the active one, and `stable_offset` is the last stable offset.
     """
     dirty = [source for source in sources if source.next_base > first_dirty]
     cleanable: list[SealedSegment] = []
@@ -109,15 +110,15 @@ def look(
 
 
 class Room(NamedTuple):
-    """How far a new segment has been filled."""
+    """The size so far of a new segment that merges several source segments."""
 
     first_base: int
-    sources: int  # that have gone into it
+    sources: int  # the number of segments merged so far
     size: int  # bytes
-    index_size: int  # bytes of the larger one of its indexes
+    index_size: int  # bytes in the larger of its two indexes
 
     def has(self, following: SealedSegment, index_size: int, settings: TopicSettings) -> bool:
-        """Whether the following source, with an index of that size, goes in too, even if all of it stays."""
+        """Return whether the segment `following` and its index fit too, even if all its records are kept."""
         return (
             self.size + following.size <= settings.segment_bytes
             and self.index_size + index_size <= settings.segment_index_bytes
@@ -127,27 +128,27 @@ class Room(NamedTuple):
 
 
 class OffsetMap:
-    """The last offset of each key, for as many keys as fit into `budget` bytes; whole batches, and one in any case.
+    """The last offset of each key, for as many batches as fit into `budget` bytes, and at least one.
 
-    Many small dicts by the key's hash: one that grows, or is freed, holds up all threads until it is done, and with 700,000
-    keys in it that took 55 ms.
+    Keys are sharded by hash over many small dicts. Resizing or freeing a dict blocks all threads, which took 55 ms for
+    a single dict of 700,000 keys.
     """
 
     def __init__(self, first_dirty: int, budget: int) -> None:
         self.parts: list[dict[bytes, int]] = [{} for _ in range(PARTS)]
-        self.end_offset = first_dirty  # all below is taken in
+        self.end_offset = first_dirty  # the map covers all offsets below this
         self._first_dirty = first_dirty
-        self._left = budget
+        self._bytes_left = budget
 
     @property
     def is_full(self) -> bool:
-        return self._left < 0
+        return self._bytes_left < 0
 
     def __len__(self) -> int:
         return sum(map(len, self.parts))
 
     def take(self, batch: Buffer, header: BatchHeader) -> None:
-        """Takes in a batch of records that count. Raises: InvalidRecord, CorruptBatch."""
+        """Add the keys of a batch that was not aborted. Raise InvalidRecord or CorruptBatch if it is malformed."""
         parts = self.parts
         cost = 0
         for _, _, _, _, offset, key, _ in RawRecords(unpack_records(batch, header), header):
@@ -156,26 +157,29 @@ class OffsetMap:
                 if key not in part:
                     cost += KEY_COST + len(key)
                 part[key] = offset
-        self._left -= cost
+        self._bytes_left -= cost
         self.pass_by(header)
 
     def pass_by(self, header: BatchHeader) -> None:
-        """A batch without keys that count: a marker, or what was aborted."""
+        """Advance past a batch whose keys do not count: a marker or an aborted batch."""
         self.end_offset = max(self.end_offset, header.next_offset)
 
     def free(self) -> None:
-        """Gives the memory back, part by part."""
+        """Free the memory one shard at a time."""
         while self.parts:
             self.parts.pop()
 
 
 @dataclass(frozen=True, slots=True)
 class Pass:
-    """What a pass knows when it copies batches.
+    """The rules and the state with which a pass filters batches.
 
-    parts: of the map. end_offset: batches from here on stay as they are, the map has not seen them. last_offsets: of
-    each known producer's last batch, by producer id. epochs: of the producers that are known by a marker alone.
-    all_in_sync: every replica has what the pass looks at.
+    Attributes:
+        shards: The dicts of the offset map.
+        end_offset: The end of the offset map. Batches from here on are kept unchanged.
+        last_offsets: The last offset of each known producer, by producer ID.
+        epochs: The epochs of the producers that are known only from a marker.
+        all_in_sync: Every replica has the records that the pass covers.
     """
 
     parts: Sequence[Mapping[bytes, int]]
@@ -187,22 +191,23 @@ class Pass:
     all_in_sync: bool
 
     def copy(self, batch: Buffer, header: BatchHeader, is_void: bool = False) -> Buffer | None:
-        """What stays of a batch: the batch itself where all of it does, None where nothing.
+        """Return what remains of a batch: the same object if everything does, and None if nothing does.
 
-        is_void: what `Decided.take` says of it. Raises: InvalidRecord, CorruptBatch.
+        `is_discardable` is the result of `CleanedTransactions.on_batch`. Raise InvalidRecord or CorruptBatch if the
+        batch is malformed.
         """
         if header.base_offset >= self.end_offset:
-            return batch  # the map has not seen it
+            return batch  # the map does not cover it
         if not header.count:
-            return batch if self._keeps_a_producer(header) else None
+            return batch if self._is_last_of_producer(header) else None
         if header.is_control:
-            return self._marker(batch, header) if is_void else batch
+            return self._filter_marker(batch, header) if is_void else batch
         if is_void:
-            return empty_batch(header) if self._keeps_a_producer(header) else None
+            return empty_batch(header) if self._is_last_of_producer(header) else None
         data = unpack_records(batch, header)
-        kept, has_tombstones = self._kept(data, header)
+        kept, has_tombstones = self._retained_records(data, header)
         if not kept:
-            return empty_batch(header) if self._keeps_a_producer(header) else None
+            return empty_batch(header) if self._is_last_of_producer(header) else None
         has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
         if has_tombstones and not has_horizon:
             return retain_records(header, data, kept, self.now_ms + self.delete_retention_ms)
@@ -210,30 +215,30 @@ class Pass:
             return batch
         return retain_records(header, data, kept)
 
-    def _marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
-        """One that ends nothing any more: it gets its time, and goes after it."""
+    def _filter_marker(self, batch: Buffer, header: BatchHeader) -> Buffer | None:
+        """Set the delete horizon of a marker that has no batches left, or remove it once that has passed."""
         if not header.attributes & DELETE_HORIZON_BIT:
             data = unpack_records(batch, header)
             kept = list(RawRecords(data, header))
             return retain_records(header, data, kept, self.now_ms + self.delete_retention_ms)
         if not self._is_expired(header):
             return batch
-        return empty_batch(header) if self._keeps_a_producer(header) else None
+        return empty_batch(header) if self._is_last_of_producer(header) else None
 
     def _is_expired(self, header: BatchHeader) -> bool:
-        """Whether nobody needs the tombstones of this batch any more, or its marker."""
+        """Return whether the batch's tombstones, or its marker, can be removed (invariants 2 and 3)."""
         has_horizon = header.attributes & DELETE_HORIZON_BIT != 0
         return has_horizon and self.now_ms >= header.base_timestamp and self.all_in_sync
 
-    def _kept(self, data: bytes, header: BatchHeader) -> tuple[list[RawRecord], bool]:
-        """(the records that stay, whether a tombstone is among them)."""
+    def _retained_records(self, data: bytes, header: BatchHeader) -> tuple[list[RawRecord], bool]:
+        """Return the records to keep, and whether they include a tombstone."""
         parts = self.parts
-        tombstones_go = self._is_expired(header)
+        drop_tombstones = self._is_expired(header)
         kept: list[RawRecord] = []
         has_tombstones = False
         for record in RawRecords(data, header):
             _, _, _, _, offset, key, is_tombstone = record
-            if key is None or (is_tombstone and tombstones_go):
+            if key is None or (is_tombstone and drop_tombstones):
                 continue
             if parts[hash(key) % PARTS].get(key, -1) > offset:
                 continue
@@ -241,8 +246,8 @@ class Pass:
             has_tombstones = has_tombstones or is_tombstone
         return kept, has_tombstones
 
-    def _keeps_a_producer(self, header: BatchHeader) -> bool:
-        """Whether a known producer's last sequence stands here, or its epoch and nowhere else."""
+    def _is_last_of_producer(self, header: BatchHeader) -> bool:
+        """Return whether this batch has a known producer's last sequence number, or is the only record of its epoch."""
         producer_id = header.producer_id
         if header.is_control:
             return self.epochs.get(producer_id) == header.producer_epoch

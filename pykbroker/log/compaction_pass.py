@@ -1,16 +1,15 @@
-"""A compaction pass as a value: the files of a log's sealed segments are read, and the new ones written beside them.
+"""One compaction pass, which reads a log's sealed segments and writes their replacements. Kafka counterpart: Cleaner.
 
-`CompactionJob` runs in a thread of its own and touches nothing that the log's thread works with: it opens files for itself,
-by name, and knows the segments as they were when it was made. What became of them meanwhile is looked at where the new
-segment is taken in (`Log.replace_segments`), on the log's thread.
+The job runs in a worker thread and shares no state with the log's thread: it opens its own files, and sees the segments
+as they were when it was created. `Log.replace_segments` checks on the log's thread that they are still unchanged.
 
-    job = CompactionJob(log, due, ...)       on the log's thread
-    job.read_keys()                          in the other thread
-    while (new := job.write_next()):         in the other thread
-        job.take_in(log, new)                on the log's thread
-    job.finish()                             in the other thread
+    job = CompactionJob(log, plan, ...)      on the log's thread
+    job.build_offset_map()                   in the worker thread
+    while (new := job.write_next()):         in the worker thread
+        job.swap_in(log, new)                on the log's thread
+    job.finish()                             in the worker thread
 
-What is decided about records and segments stands in compaction.py, the names of the files in segment_swap.py.
+compaction.py decides what to keep, and segment_swap.py describes the file names.
 """
 
 from __future__ import annotations
@@ -21,8 +20,16 @@ from typing import NamedTuple
 
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.log import segment_swap
-from pykbroker.log.compaction import Due, OffsetMap, Pass, Room, SealedSegment, Uncleanable, look
-from pykbroker.log.compaction import first_dirty_offset as dirty_from
+from pykbroker.log.compaction import (
+    Due,
+    OffsetMap,
+    Pass,
+    Room,
+    SealedSegment,
+    Uncleanable,
+    first_dirty_offset,
+    look,
+)
 from pykbroker.log.compaction_transactions import Decided
 from pykbroker.log.file_pool import FilePool
 from pykbroker.log.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE
@@ -40,43 +47,45 @@ from pykbroker.log.segment import (
 from wire.records.batch import BatchHeader, Buffer, CorruptBatch, InvalidRecord, read_header
 from wire.records.retain import empty_batch
 
-PACE_BYTES = 64 * 1024  # read or written between two calls of `pace`
+PACE_BYTES = 64 * 1024  # bytes read or written between calls of `pace`
 
 Pace = Callable[[int], None]
-"""Called now and then with the bytes read or written since: it may wait, or raise to end the pass."""
+"""Called periodically with the bytes read or written since the last call. It may sleep, or raise to abort the pass."""
 
 
 def look_at(log: Log, stable_offset: int, settings: TopicSettings, now_ms: int) -> Due:
-    """Whether a log is worth a pass. Looks up times only where settings ask for them. Raises: OSError."""
-    first_dirty = dirty_from(log.cleaned_upto, log.log_start_offset, log.log_end_offset)
+    """Decide whether `log` is due for compaction."""
+    first_dirty = first_dirty_offset(log.cleaned_upto, log.log_start_offset, log.log_end_offset)
     return look(sources_of(log, settings), first_dirty, stable_offset, settings, now_ms)
 
 
 def sources_of(log: Log, settings: TopicSettings) -> list[SealedSegment]:
-    """All segments but the active one. Raises: OSError."""
-    wants_newest = settings.min_compaction_lag_ms > 0
-    wants_first = settings.max_compaction_lag_ms < NEVER
-    found: list[SealedSegment] = []
+    """Describe all segments but the active one. Timestamps are read only if the compaction lag settings need them."""
+    needs_largest = settings.min_compaction_lag_ms > 0
+    needs_first = settings.max_compaction_lag_ms < NEVER
+    sources: list[SealedSegment] = []
     for segment, following in zip(log.segments, log.segments[1:], strict=False):
-        newest_ms = segment.retention_timestamp() if wants_newest else -1
-        first_ms = segment.first_timestamp() if wants_first else -1
-        found.append(
+        newest_ms = segment.retention_timestamp() if needs_largest else -1
+        first_ms = segment.first_timestamp() if needs_first else -1
+        sources.append(
             SealedSegment(segment.base_offset, segment.size, following.base_offset, newest_ms, first_ms)
         )
-    return found
+    return sources
 
 
 class NewSegment(NamedTuple):
-    """A segment that was written. bases: of those whose place it is to take; the first is its own."""
+    """A segment that a pass has written. `bases` are the base offsets of the segments that it replaces, its own first."""
 
     bases: list[int]
     size: int  # bytes
 
 
 class CompactionJob:
-    """One pass over one log.
+    """One compaction of one log.
 
-    end_offset: up to where the log is clean after it, known after `read_keys`. cuts: the log's, when the pass began.
+    Attributes:
+        end_offset: The offset up to which the log is clean after the pass. Valid after `build_offset_map`.
+        truncations: The log's counter when the pass started.
     """
 
     def __init__(
@@ -89,9 +98,7 @@ class CompactionJob:
         pace: Pace,
         all_in_sync: bool = True,
     ) -> None:
-        """budget: bytes for the map of keys. all_in_sync: as in `Pass`. The log must be flushed up to
-        due.first_uncleanable. Raises: OSError.
-        """
+        """Prepare a pass with `budget` bytes for the offset map. The log must be flushed up to `plan.first_uncleanable`."""
         log.settle()
         self._files = log.pool.files
         self._directory = log.path
@@ -102,8 +109,8 @@ class CompactionJob:
         producers = log.producers.entries.items()
         self._last_offsets = {key: entry.batches[-1].last_offset for key, entry in producers if entry.batches}
         self._epochs = {key: entry.epoch for key, entry in producers if not entry.batches}
-        # A transaction that wrote to these segments may have been aborted in a later one.
-        self._decided = Decided(entry for segment in log.segments for entry in segment.aborted)
+        # A transaction with records in these segments may have its abort marker in a later one.
+        self._transactions = Decided(entry for segment in log.segments for entry in segment.aborted)
         self.cuts = log.cuts
         self._now_ms = now_ms
         self._all_in_sync = all_in_sync
@@ -111,9 +118,9 @@ class CompactionJob:
         self._unpaced = 0
         self._map = OffsetMap(due.first_dirty, budget)
         self._first_dirty = due.first_dirty
-        self._pass: Pass | None = None
-        self._waiting: deque[SealedSegment] = deque()  # sources that are not copied yet
-        self.keys = 0  # different ones that the map holds
+        self._batch_filter: Pass | None = None
+        self._remaining: deque[SealedSegment] = deque()  # not copied yet
+        self.keys = 0  # distinct keys in the map
         self.bytes_read = self.bytes_written = 0
 
     @property
@@ -121,7 +128,7 @@ class CompactionJob:
         return self._map.end_offset
 
     def read_keys(self) -> None:
-        """Fills the map from the dirty part. Raises: OSError, Uncleanable, and what `pace` does."""
+        """Fill the offset map from the dirty part. Raise UncleanableError if a batch is corrupt."""
         for source in self._sources:
             if source.next_base <= self._first_dirty:
                 continue
@@ -130,37 +137,37 @@ class CompactionJob:
                     continue
                 if self._map.is_full:
                     return
-                if header.is_control or self._decided.aborted_with(header):
+                if header.is_control or self._transactions.aborted_with(header):
                     self._map.pass_by(header)
                     continue
                 try:
                     self._map.take(batch, header)
                 except (InvalidRecord, CorruptBatch) as error:
-                    raise unreadable(header, error) from None
+                    raise _unreadable(header, error) from None
             self._map.end_offset = max(self._map.end_offset, source.next_base)
 
     def write_next(self) -> NewSegment | None:
-        """Writes the next segment that differs from what is there. It is durable, under .cleaned names. None: no more.
+        """Write and sync the next changed segment under .cleaned names. Return None when there are no more.
 
-        Raises: OSError, Uncleanable, and what `pace` does; the files are then removed.
+        On any error, including UncleanableError for a corrupt batch, the new files are removed.
         """
-        if self._pass is None:
-            self._pass = self._begin()
-        waiting = self._waiting
-        while waiting:
-            source = waiting.popleft()
-            place = self._decided.place()
-            same = self._unchanged(source)
-            room = Room(source.base_offset, 1, source.size, self._index_size(source))
-            if same == source.size and not (waiting and self._fits(room, waiting[0])):
+        if self._batch_filter is None:
+            self._batch_filter = self._begin()
+        remaining = self._remaining
+        while remaining:
+            source = remaining.popleft()
+            saved = self._transactions.place()
+            unchanged_bytes = self._unchanged_prefix(source)
+            group = Room(source.base_offset, 1, source.size, self._index_size(source))
+            if unchanged_bytes == source.size and not (remaining and self._fits(group, remaining[0])):
                 continue
-            self._decided.go_back(place)
-            return self._write(source, same)
+            self._transactions.go_back(saved)
+            return self._write(source, unchanged_bytes)
         return None
 
     def _begin(self) -> Pass:
         self.keys = len(self._map)
-        self._waiting.extend(source for source in self._sources if source.base_offset < self.end_offset)
+        self._remaining.extend(source for source in self._sources if source.base_offset < self.end_offset)
         return Pass(
             self._map.parts,
             self.end_offset,
@@ -171,32 +178,33 @@ class CompactionJob:
             self._all_in_sync,
         )
 
-    def _fits(self, room: Room, following: SealedSegment) -> bool:
-        return room.has(following, self._index_size(following), self._settings)
+    def _fits(self, group: Room, following: SealedSegment) -> bool:
+        return group.has(following, self._index_size(following), self._settings)
 
     def _index_size(self, source: SealedSegment) -> int:
         prefix = self._prefix(source)
-        found = 0
+        size = 0
         for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX):
             try:
-                found = max(found, self._files.size(prefix + suffix))
+                size = max(size, self._files.size(prefix + suffix))
             except FileNotFoundError:
                 continue
-        return found
+        return size
 
-    def _unchanged(self, source: SealedSegment) -> int:
-        """Bytes from the start of a segment that stay as they are, if it is not joined with another."""
+    def _unchanged_prefix(self, source: SealedSegment) -> int:
+        """Return the length of the segment's prefix that stays unchanged if the segment is not merged with another."""
         position = 0
         for header, batch in self._batches(source):
-            is_void = self._decided.take(header)
-            is_bare_end = not header.count and position + len(batch) == source.size  # which stays there
-            if not is_bare_end and self._kept(batch, header, is_void) is not batch:
-                break  # the rest is looked at when it is copied
+            is_void = self._transactions.take(header)
+            # an empty last batch is kept
+            is_empty_last = not header.count and position + len(batch) == source.size
+            if not is_empty_last and self._filter(batch, header, is_void) is not batch:
+                break  # the rest is examined during the copy
             position += len(batch)
         return position
 
-    def _write(self, source: SealedSegment, same: int) -> NewSegment:
-        """A new segment of this source and those after it for which there is room."""
+    def _write(self, source: SealedSegment, unchanged_bytes: int) -> NewSegment:
+        """Write a new segment from `source` and as many of the following segments as fit."""
         prefix = self._prefix(source)
         segment_swap.discard(self._files, prefix)
         settings = self._settings
@@ -213,13 +221,13 @@ class CompactionJob:
         bases = [source.base_offset]
         try:
             new.create()
-            left_out = self._copy(source, new, same)
-            while self._waiting and self._fits(room_of(new, bases), self._waiting[0]):
-                following = self._waiting.popleft()
+            dropped_last = self._copy(source, new, unchanged_bytes)
+            while self._remaining and self._fits(_group_of(new, bases), self._remaining[0]):
+                following = self._remaining.popleft()
                 bases.append(following.base_offset)
-                left_out = self._copy(following, new) if following.size else left_out
-            if left_out is not None:
-                self._append(new, empty_batch(left_out), left_out)
+                dropped_last = self._copy(following, new) if following.size else dropped_last
+            if dropped_last is not None:
+                self._append(new, empty_batch(dropped_last), dropped_last)
             new.seal()
             new.aborted.save()
             last = f"{self._directory}/{offset_name(bases[-1])}{LOG_SUFFIX}"
@@ -232,35 +240,37 @@ class CompactionJob:
         new.retire()
         return NewSegment(bases, new.size)
 
-    def _copy(self, source: SealedSegment, new: Segment, same: int = 0) -> BatchHeader | None:
-        """Copies what stays of a source; the header of its last batch if that does not.
+    def _copy(self, source: SealedSegment, new: Segment, unchanged_bytes: int = 0) -> BatchHeader | None:
+        """Copy what remains of `source`. If its last batch is removed, return that batch's header.
 
-        same: bytes at its start that are known to stay.
+        The first `unchanged_bytes` are already known to stay.
         """
         position = 0
-        left_out = None
+        dropped_last = None
         for header, batch in self._batches(source):
-            is_void = self._decided.take(header)
-            kept = batch if position < same and header.count else self._kept(batch, header, is_void)
+            is_void = self._transactions.take(header)
+            kept = (
+                batch if position < unchanged_bytes and header.count else self._filter(batch, header, is_void)
+            )
             position += len(batch)
-            if header.is_control and not is_void and (entry := self._decided.aborted_with(header)):
+            if header.is_control and not is_void and (entry := self._transactions.aborted_with(header)):
                 new.aborted.append([entry])
-            left_out = header if kept is None else None
+            dropped_last = header if kept is None else None
             if kept is not None:
                 self._append(new, kept, header)
-        return left_out
+        return dropped_last
 
     def _append(self, new: Segment, kept: Buffer, header: BatchHeader) -> None:
         new.append([kept], len(kept), header.last_offset, read_header(kept).max_timestamp)
         self.bytes_written += len(kept)
-        self._note(len(kept))
+        self._count_io(len(kept))
 
-    def _kept(self, batch: memoryview, header: BatchHeader, is_void: bool) -> Buffer | None:
-        assert self._pass is not None
+    def _filter(self, batch: memoryview, header: BatchHeader, is_void: bool) -> Buffer | None:
+        assert self._batch_filter is not None
         try:
-            return self._pass.copy(batch, header, is_void)
+            return self._batch_filter.copy(batch, header, is_void)
         except (InvalidRecord, CorruptBatch) as error:
-            raise unreadable(header, error) from None
+            raise _unreadable(header, error) from None
 
     def _make_durable(self, prefix: str, has_aborted: bool) -> None:
         for suffix in segment_swap.NEW_FILES:
@@ -273,29 +283,28 @@ class CompactionJob:
                 file.close()
 
     def take_in(self, log: Log, new: NewSegment) -> list[str] | None:
-        """Lets the log have a segment that `write_next` wrote. The paths of files to be removed; None if its sources are not
-        the log's segments any more: then the pass has to end.
+        """Swap a segment from `write_next` into the log, and return the paths of the files to delete.
 
-        Raises: OSError.
+        Return None if its sources are no longer in the log. The pass must then end.
         """
         return log.replace_segments(new.bases, new.size, self.cuts)
 
     def discard(self, new: NewSegment) -> None:
-        """Removes a segment that the log did not take. Raises: OSError."""
+        """Delete a new segment that was not swapped in."""
         segment_swap.discard(self._files, f"{self._directory}/{offset_name(new.bases[0])}")
 
     def finish(self) -> None:
-        """Makes the exchanged names durable: only then may a checkpoint say that the log is clean. Raises: OSError."""
+        """Make the renames durable. Only then may the cleaner checkpoint advance."""
         self._map.free()
         self._files.sync_directory(self._directory)
 
-    # reading
+    # Reading
 
     def _prefix(self, source: SealedSegment) -> str:
         return f"{self._directory}/{offset_name(source.base_offset)}"
 
     def _batches(self, source: SealedSegment) -> Iterator[tuple[BatchHeader, memoryview]]:
-        """Every batch of a segment. Raises: Uncleanable where one is damaged."""
+        """Yield every batch of a segment. Raise UncleanableError at a corrupt one."""
         file = self._files.open(self._prefix(source) + LOG_SUFFIX, write=False)
         done = 0
         try:
@@ -303,23 +312,23 @@ class CompactionJob:
                 yield header, batch
                 done = position + len(batch)
                 self.bytes_read += len(batch)
-                self._note(len(batch))
+                self._count_io(len(batch))
         finally:
             file.close()
         if done != source.size:
-            raise Uncleanable(f"there is no valid batch at byte {done} of segment {source.base_offset}")
+            raise Uncleanable(f"no valid batch at byte {done} of segment {source.base_offset}")
 
-    def _note(self, count: int) -> None:
+    def _count_io(self, count: int) -> None:
         self._unpaced += count
         if self._unpaced >= PACE_BYTES:
             self._pace(self._unpaced)
             self._unpaced = 0
 
 
-def room_of(new: Segment, bases: Sequence[int]) -> Room:
+def _group_of(new: Segment, bases: Sequence[int]) -> Room:
     index_size = max(len(new.index) * OFFSET_ENTRY_SIZE, len(new.times) * TIME_ENTRY_SIZE)
     return Room(new.base_offset, len(bases), new.size, index_size)
 
 
-def unreadable(header: BatchHeader, error: Exception) -> Uncleanable:
+def _unreadable(header: BatchHeader, error: Exception) -> Uncleanable:
     return Uncleanable(f"the batch at offset {header.base_offset} cannot be read: {error}")

@@ -1,9 +1,9 @@
-"""Transactions as a compaction pass meets them, batch by batch from the log's start on.
+"""The transaction state of a compaction pass, from the log start on. Kafka counterpart: CleanedTransactionMetadata.
 
-Below the last stable offset every transaction is decided. What an aborted one wrote goes with the first pass, and hides no
-older value of its keys. A marker stays as long as the log holds a batch of its transaction, for there a reader stops to
-skip. The first pass that meets none gives it a delete horizon, delete.retention.ms ahead, as tombstones get one; a pass
-after that time leaves it out. (Kafka: CleanedTransactionMetadata)
+Every transaction below the last stable offset is decided. The first pass removes aborted records, and they never
+supersede an older value of their key. A marker stays as long as any batch of its transaction does, because it tells a
+consumer where to stop skipping. The first pass that sees no such batch gives the marker a delete horizon, as for a
+tombstone, and a pass after that time removes it.
 """
 
 from __future__ import annotations
@@ -15,40 +15,44 @@ from operator import attrgetter
 from pykbroker.log.index import AbortedTransaction
 from wire.records.batch import BatchHeader
 
-_marker = attrgetter("last_offset")
+_marker_offset = attrgetter("last_offset")
 
 
 class Decided:
-    """Those of one log. aborted: all that its indexes list."""
+    """The transactions of one log. `aborted` are all entries of its transaction indexes."""
 
     def __init__(self, aborted: Iterable[AbortedTransaction]) -> None:
         self._aborted: dict[int, list[AbortedTransaction]] = {}
-        for entry in sorted(aborted, key=_marker):
+        for entry in sorted(aborted, key=_marker_offset):
             self._aborted.setdefault(entry.producer_id, []).append(entry)
-        self._present: set[int] = set()  # producers of which a batch was met since their last marker
+        self._ongoing: set[int] = set()  # producers with a batch since their last marker
 
     def aborted_with(self, header: BatchHeader) -> AbortedTransaction | None:
-        """The aborted transaction that a batch or marker belongs to."""
+        """Return the aborted transaction that a batch or marker belongs to, if any."""
         entries = self._aborted.get(header.producer_id)
         if entries is None or not header.is_transactional:
             return None
-        at = bisect_left(entries, header.base_offset, key=_marker)
-        return entries[at] if at < len(entries) and entries[at].first_offset <= header.base_offset else None
+        index = bisect_left(entries, header.base_offset, key=_marker_offset)
+        return (
+            entries[index]
+            if index < len(entries) and entries[index].first_offset <= header.base_offset
+            else None
+        )
 
     def take(self, header: BatchHeader) -> bool:
-        """The next batch of the log; whether nobody needs it: it was aborted, or is the marker of nothing."""
+        """Process the log's next batch. Return whether it is discardable: aborted, or a marker without any batches."""
         if not header.is_transactional:
             return False
         if header.is_control:
-            is_needed = header.producer_id in self._present
-            self._present.discard(header.producer_id)
+            is_needed = header.producer_id in self._ongoing
+            self._ongoing.discard(header.producer_id)
             return not is_needed
-        self._present.add(header.producer_id)
+        self._ongoing.add(header.producer_id)
         return self.aborted_with(header) is not None
 
     def place(self) -> frozenset[int]:
-        """Where this is in the log; for `go_back`."""
-        return frozenset(self._present)
+        """Return the current state, for `restore`."""
+        return frozenset(self._ongoing)
 
-    def go_back(self, place: frozenset[int]) -> None:
-        self._present = set(place)
+    def go_back(self, saved: frozenset[int]) -> None:
+        self._ongoing = set(saved)

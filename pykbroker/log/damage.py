@@ -1,8 +1,8 @@
-"""What recovery takes out of a log: it is kept beside the log under names that end in .cut, and a line says what it was.
+"""The quarantine for data that recovery removes from a log: files with the suffix .cut in the log's directory.
 
-A log is all or a first part of what was written to it, so one damaged batch takes along everything behind it, good or bad.
-Nobody but the owner of the data can say what that was worth. Zeros are no data, and nothing to keep: room that was made in
-advance, or what a file system puts where writes did not arrive. Of these a line tells, too (recovery.py).
+A log must be a prefix of what was written to it, so one corrupt batch takes all later batches with it, even valid ones.
+Only the operator can judge their value, so they are kept and reported. A tail of zeros is not kept: it is preallocated
+space, or the file system's filler for writes that never reached the disk. recovery.py reports that case.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ logger = get_logger(__name__)
 
 
 class Damage:
-    """What goes out of one log in one recovery. directory: the log's."""
+    """The data that one recovery removes from the log in `directory`."""
 
     def __init__(self, pool: FilePool, directory: str) -> None:
         self._pool = pool
@@ -29,14 +29,14 @@ class Damage:
         self._reason = ""
         self._kept: list[str] = []
         self.bytes = 0
-        self.next_offset = 0  # behind the last record that went, as far as that can be seen
+        self.next_offset = 0  # the offset after the last removed record, as far as it is known
 
     def note(self, reason: str) -> None:
-        """Why the log is cut; the first reason is the one that counts."""
+        """Record why the log is truncated. The first reason wins."""
         self._reason = self._reason or reason
 
     def keep_tail(self, segment: Segment, end: int, from_offset: int) -> None:
-        """Copies what stands behind a segment's last valid batch, up to byte `end`. from_offset: the next one there."""
+        """Copy the bytes from the segment's last valid batch to `end` into a file that is named after `from_offset`."""
         file = segment.handle.open()
         path = self._free_path(offset_name(from_offset))
         try:
@@ -47,11 +47,11 @@ class Damage:
                 copy_to.close()
         except OSError as error:
             self._pool.files.unlink(path)
-            path = f"nowhere ({error.strerror})"
+            path = f"not written ({error.strerror})"
         self._add(path, end - segment.size)
 
     def keep_segment(self, segment: Segment) -> None:
-        """Takes a whole segment out. Raises: OSError."""
+        """Move an entire segment into quarantine."""
         if segment.size:
             try:
                 self.next_offset = max(self.next_offset, segment.next_offset())
@@ -67,19 +67,19 @@ class Damage:
         self.bytes += size
 
     def _free_path(self, name: str) -> str:
-        """One that no earlier recovery has used."""
+        """Return a path that no earlier recovery has used."""
         for number in count(1):
             path = f"{self._directory}/{name}{LOG_SUFFIX}{'' if number == 1 else f'-{number}'}{CUT_SUFFIX}"
             if not self._pool.files.exists(path):
                 return path
-        raise AssertionError("numbers do not end")
+        raise AssertionError("unreachable: count() is infinite")
 
     def report(self, log_end_offset: int) -> None:
-        """The line for people, if anything went."""
+        """Log a warning if anything was removed."""
         if self._kept:
             records = max(self.next_offset - log_end_offset, 0)
             logger.warning(
-                "%s is cut at offset %d: %s; %d bytes behind it, up to %d records, are kept there in %s",
+                "Truncated log %s to offset %d: %s. Removed %d bytes (up to %d records). Quarantine files: %s",
                 self._directory,
                 log_end_offset,
                 self._reason,
@@ -100,7 +100,7 @@ def copy(source: File, target: File, position: int, end: int) -> None:
 
 
 def is_blank(file: File, position: int, end: int) -> bool:
-    """Whether there are but zeros."""
+    """Return whether the bytes from `position` to `end` are all zero."""
     while position < end:
         data = file.pread(min(CHUNK, end - position), position)
         if not data:

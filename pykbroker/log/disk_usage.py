@@ -1,7 +1,7 @@
-"""How much stands in the log directories, for DescribeLogDirs.
+"""The disk usage of the log directories, for DescribeLogDirs.
 
-What is open knows its size; a log that rests is asked of the disk, and so is the room that is left. That may take long: so
-the loop only takes copies of its lists, and another thread looks.
+An open log knows its size, but the size of a deferred log and the free space must be read from disk. That can be slow,
+so the event loop only takes a snapshot of the logs, and a worker thread measures them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pykbroker.partition_ids import TopicPartition
 
 
 class Survey(NamedTuple):
-    """The logs of one directory as of a moment. resting: with the directories that hold them."""
+    """The logs of one directory at one moment. `deferred` and `moves` cover all directories."""
 
     directory: LogDir
     logs: Mapping[TopicPartition, Log]
@@ -28,8 +28,13 @@ class Survey(NamedTuple):
 
 
 class Measured(NamedTuple):
-    """One directory. sizes: bytes of each log. coming: of those that are being copied here, bytes and the offsets that are
-    missing. error: why it cannot be looked at; then all else is empty."""
+    """The usage of one log directory.
+
+    Attributes:
+        sizes: The bytes in each log.
+        future_logs: The bytes and the offset lag of each log that is being moved here.
+        error: Why the directory cannot be read. The other fields are then empty.
+    """
 
     path: str
     sizes: Mapping[TopicPartition, int] = {}
@@ -45,27 +50,31 @@ def survey(dirs: LogDirs) -> list[Survey]:
     return [Survey(directory, dict(directory.logs), resting, moves) for directory in dirs.dirs]
 
 
-def measure(files: Files, found: Survey, wanted: Container[TopicPartition] | None) -> Measured:
-    """wanted: None for all logs. May run in another thread."""
-    directory = found.directory
+def measure(files: Files, snapshot: Survey, partitions: Container[TopicPartition] | None) -> Measured:
+    """Measure the logs in `partitions`, or all logs if it is None. This may run in a worker thread."""
+    directory = snapshot.directory
     try:
         total, usable = files.space(directory.path)
-        sizes = {key: log.size_bytes for key, log in found.logs.items() if wanted is None or key in wanted}
-        for key, holding in found.resting.items():
-            if holding[0] is directory and (wanted is None or key in wanted):
+        sizes = {
+            key: log.size_bytes
+            for key, log in snapshot.logs.items()
+            if partitions is None or key in partitions
+        }
+        for key, locations in snapshot.resting.items():
+            if locations[0] is directory and (partitions is None or key in partitions):
                 sizes[key] = size_on_disk(files, log_path(directory, key))
     except OSError as error:
         return Measured(directory.path, error=error)
-    coming = {
+    future_logs = {
         key: (move.copy.size_bytes, move.lag)
-        for key, move in found.moves.items()
-        if move.to is directory and (wanted is None or key in wanted)
+        for key, move in snapshot.moves.items()
+        if move.to is directory and (partitions is None or key in partitions)
     }
-    return Measured(directory.path, sizes, coming, total, usable)
+    return Measured(directory.path, sizes, future_logs, total, usable)
 
 
 def size_on_disk(files: Files, path: str) -> int:
-    """Of a log that may be opened or deleted meanwhile."""
+    """Return the size of a log that may be opened or deleted concurrently."""
     try:
         names = [name for name, _ in files.listdir(path) if name.endswith(LOG_SUFFIX)]
         return sum(files.size(f"{path}/{name}") for name in names)

@@ -1,13 +1,12 @@
-"""Which leader epoch wrote which part of a log, and where two logs of one partition part (KIP-101, KIP-279, KIP-595).
+"""The leader epochs of a log, and the point where two replicas diverge (KIP-101, KIP-279, KIP-595).
 
-Every batch names the leader epoch in which it was written, and one epoch has one leader: two logs that have the same epoch
-at the same offset are the same up to there. So a follower, or a consumer that was away, names the epoch of its last record
-with the offset that it asks for, and the leader answers how far its own log goes in the latest epoch that is not above that
-one. There the follower cuts its log, and the consumer complains.
+Every batch carries the leader epoch in which it was written, and each epoch has one leader. So two logs that have the
+same epoch at the same offset are identical up to that offset. A follower or consumer sends the epoch of its last record
+with its fetch offset. The leader responds with the end offset of its own latest epoch that is not above that one. If
+the logs diverge, a follower truncates, and a consumer reports the truncation.
 
-The file leader-epoch-checkpoint holds where each epoch began, in Kafka's text format. It is replaced with every new epoch,
-but made durable only with the log's next flush: epochs of batches behind the recovery point are found again in the batches
-themselves.
+leader-epoch-checkpoint stores the start offset of each epoch in Kafka's format. It is rewritten for every new epoch,
+but synced only by the log's next flush, because recovery rebuilds the epochs after the recovery point from the batches.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ NO_EPOCH = -1
 
 
 class EpochEnd(NamedTuple):
-    """The offset behind the last record of a leader epoch."""
+    """A leader epoch and the offset after its last record."""
 
     epoch: int
     end_offset: int
@@ -33,20 +32,23 @@ UNDEFINED = EpochEnd(NO_EPOCH, -1)
 
 
 def parts(found: EpochEnd, last_fetched_epoch: int, offset: int) -> bool:
-    """Does a log that ends at `offset`, in that epoch, part from the leader's? found: what the leader's log has of it."""
+    """Return whether a log that ends at `offset` in `last_fetched_epoch` diverges from the leader's.
+
+    `leader_end` is the leader's `end_offset` for that epoch.
+    """
     return found.epoch < last_fetched_epoch or found.end_offset < offset
 
 
 def common_end(own: EpochEnd, leaders: EpochEnd) -> int:
-    """Up to where a follower's log may agree with its leader's.
+    """Return the offset up to which a follower's log can match the leader's.
 
-    leaders: as the leader has answered. own: how far the follower's own log goes in the latest epoch that is not above it.
+    `leader_end` is the leader's response, and `own` is the follower's `end_offset` for the epoch in that response.
     """
     return min(leaders.end_offset, own.end_offset) if own.epoch == leaders.epoch else max(own.end_offset, 0)
 
 
 class LeaderEpochs:
-    """(epoch, start offset) pairs of one log, both rising. Kafka's LeaderEpochFileCache."""
+    """The (epoch, start offset) pairs of one log, both ascending. Kafka counterpart: LeaderEpochFileCache."""
 
     __slots__ = ("_files", "_path", "epochs", "latest", "starts", "unsaved", "unsynced")
 
@@ -56,14 +58,11 @@ class LeaderEpochs:
         self.epochs: list[int] = []
         self.starts: list[int] = []
         self.latest = -1  # the last of `epochs`
-        self.unsaved = False  # the file differs
-        self.unsynced = False  # the file is not durable
+        self.unsaved = False  # the file is out of date
+        self.unsynced = False  # the file is not durable yet
 
     def load(self) -> None:
-        """Reads the file; a missing one holds nothing.
-
-        Raises: ValueError if it makes no sense.
-        """
+        """Read the checkpoint, if it exists. Raise ValueError if it is corrupt."""
         try:
             data = self._files.read(self._path)
         except FileNotFoundError:
@@ -76,25 +75,24 @@ class LeaderEpochs:
         self.epochs, self.starts, self.latest = [], [], -1
 
     def assign(self, epoch: int, start: int) -> None:
-        """From `start` on batches are of `epoch`. What contradicts it is dropped: the newest knows."""
+        """Start `epoch` at offset `start`, remove the entries that conflict with it, and write the checkpoint."""
         if self._assign(epoch, start):
             self.unsaved = True
             self.save()
 
     def begin(self, epoch: int, start: int) -> None:
-        """As `assign`, but the file can wait for `save`: nothing is of that epoch yet, and batches will say so
-        themselves."""
+        """Like `assign`, but leave the write to `save`. The epoch has no records yet, and its batches will carry it."""
         if self._assign(epoch, start):
             self.unsaved = True
 
     def note(self, epoch: int, start: int) -> None:
-        """As `assign`, for an epoch above all known that recovery finds in a batch; the caller calls `save`."""
+        """Add the epoch of a recovered or replicated batch if it is later than all known ones. The caller calls `save`."""
         if epoch > self.latest and epoch >= 0 and self._assign(epoch, start):
             self.unsaved = True
 
     def _assign(self, epoch: int, start: int) -> bool:
         if epoch < 0 or start < 0:
-            raise ValueError(f"leader epoch {epoch} from offset {start}")
+            raise ValueError(f"invalid leader epoch {epoch} with start offset {start}")
         if epoch == self.latest and start >= self.starts[-1]:
             return False
         while self.epochs and (self.epochs[-1] >= epoch or self.starts[-1] >= start):
@@ -106,9 +104,10 @@ class LeaderEpochs:
         return True
 
     def end_offset(self, epoch: int, log_end_offset: int) -> EpochEnd:
-        """For OffsetForLeaderEpoch: the largest known epoch up to the one asked for, and where it ended.
+        """Return the largest known epoch up to `epoch` and its end offset, as in OffsetForLeaderEpoch.
 
-        (-1, -1) if that is not known. The latest epoch ends at the log's end; one before all, at the first one's start.
+        The latest epoch ends at the log end offset, and an epoch before all known ones ends where the first starts.
+        Return UNDEFINED for NO_EPOCH and for an epoch after the latest.
         """
         if epoch == NO_EPOCH:
             return UNDEFINED
@@ -120,12 +119,12 @@ class LeaderEpochs:
         return EpochEnd(self.epochs[slot - 1] if slot else epoch, self.starts[slot])
 
     def epoch_of(self, offset: int) -> int:
-        """The epoch that wrote `offset`, -1 if that is not known."""
+        """Return the epoch in which `offset` was written, or -1 if it is unknown."""
         slot = bisect_right(self.starts, offset) - 1
         return self.epochs[slot] if slot >= 0 else -1
 
     def truncate_end(self, end_offset: int) -> None:
-        """Drops epochs that begin at `end_offset` or behind."""
+        """Remove the epochs that start at or after `end_offset`."""
         if not self.starts or self.starts[-1] < end_offset:
             return
         while self.starts and self.starts[-1] >= end_offset:
@@ -136,7 +135,7 @@ class LeaderEpochs:
         self.save()
 
     def truncate_start(self, start_offset: int) -> None:
-        """Drops epochs that end before `start_offset`; the one that holds it begins there now."""
+        """Remove the epochs that end before `start_offset`, and move the start of the one that contains it there."""
         slot = bisect_right(self.starts, start_offset) - 1
         if slot < 0 or (slot == 0 and self.starts[0] == start_offset):
             return
@@ -146,10 +145,7 @@ class LeaderEpochs:
         self.save()
 
     def save(self) -> None:
-        """Writes the file if it differs. It is durable with the log's next flush.
-
-        Raises: OSError; the next `save` tries again.
-        """
+        """Write the checkpoint if it is out of date, without syncing it. After an OSError, the next call tries again."""
         if self.unsaved:
             self._files.atomic_write(self._path, self._encode(), durable=False)
             self.unsaved, self.unsynced = False, True

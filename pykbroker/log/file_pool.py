@@ -1,9 +1,11 @@
-"""Open files of all logs of a broker, at most so many at once.
+"""A pool that limits the number of open files across all logs of a broker.
 
-A broker with thousands of partitions would run out of descriptors if each segment held one. A Handle opens its file at
-first use and gives it back when others need the room: the first one found that was not used since the last search (second
-chance), so that using a file costs no more than setting a flag. A pinned handle is never closed under its user: a flush in
-another thread pins what it works on. Only one thread opens files by a pool; work in another one has a pool of its own.
+A broker with thousands of partitions would run out of file descriptors if every segment held one. A `FileHandle` opens
+its file at first use, and the pool evicts it with the second-chance algorithm, so using a file only sets a flag. A
+pinned handle is never closed, so a flush in another thread pins its files. A pool belongs to one thread, and a worker
+thread that opens files needs its own.
+
+The pool also limits the memory that the indexes of sealed segments take.
 """
 
 from __future__ import annotations
@@ -15,21 +17,21 @@ from typing import Protocol
 from pykbroker.machine.files import File, Files
 
 DEFAULT_LIMIT = 512
-PINNED_BY_A_FLUSH = 6  # files, as a rule
+PINNED_BY_A_FLUSH = 6  # typically
 MOST_LOADED_BYTES = 128 * 1024 * 1024
-"""Of the indexes of sealed segments in memory: one has 5 MiB at most, for 1 GiB of small batches."""
+"""The memory for the indexes of sealed segments. One segment needs at most 5 MiB, for 1 GiB of small batches."""
 FEWEST_LOADED_BYTES = 128 * 1024
-"""What a segment counts at least: its aborted transactions are in memory for as long as its indexes."""
+"""The least that a segment is charged, because its aborted transactions stay in memory as long as its indexes."""
 
 
 class HoldsIndexes(Protocol):
-    """A segment, as the pool sees it."""
+    """A segment whose indexes the pool can evict from memory."""
 
     def forget_indexes(self) -> None: ...
 
 
 class Handle:
-    """A file that is open when it is needed."""
+    """A file that is opened on demand."""
 
     __slots__ = ("_pins", "_pool", "closing", "file", "path", "retired", "used")
 
@@ -43,10 +45,10 @@ class Handle:
         self.retired = False
 
     def open(self, *, create: bool = False) -> File:
-        """The file, open. Only for use at once: keep the handle, not the file."""
+        """Return the open file, for immediate use only. Keep the handle, not the file."""
         if self.file is None:
             self.file = self._pool.make_room_and_open(self, create)
-            self.used = False  # once is not often
+            self.used = False  # a single use earns no second chance
         else:
             self.used = True
         return self.file
@@ -56,7 +58,7 @@ class Handle:
         return self._pins > 0
 
     def pin(self) -> File:
-        """The file, which stays open until `unpin`, also across `close`."""
+        """Return the file, and keep it open until `unpin`, even after `close`."""
         file = self.open()
         self._pool.pinned += not self._pins
         self._pins += 1
@@ -69,12 +71,12 @@ class Handle:
             self.close()
 
     def retire(self) -> None:
-        """Closes the file for good: another one may soon have its path. `open` raises OSError from now on."""
+        """Close the file permanently, because another may soon have its path. `open` then raises OSError."""
         self.close()
         self.retired = True
 
     def close(self) -> None:
-        """Closes the file, at once or with the last pin. The next `open` opens it again."""
+        """Close the file now, or at the last `unpin`. The next `open` reopens it."""
         self.closing = self._pins > 0
         if not self.closing and self.file is not None:
             self._pool.forget(self)
@@ -83,30 +85,30 @@ class Handle:
 
 
 class FilePool:
-    """The handles that are open. limit: how many may be; pinned ones are let through above it."""
+    """The open file handles. There are at most `limit`, unless more are pinned."""
 
     def __init__(self, files: Files, limit: int = DEFAULT_LIMIT) -> None:
         self.files = files
         self.limit = limit
-        self.pinned = 0  # handles
+        self.pinned = 0  # the number of pinned handles
         self.most_loaded_bytes = MOST_LOADED_BYTES
         self._open: OrderedDict[Handle, None] = OrderedDict()
-        self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # with their bytes
+        self._loaded: OrderedDict[HoldsIndexes, int] = OrderedDict()  # the index bytes of each segment
         self._loaded_bytes = 0
 
     @classmethod
     def of_process(cls, files: Files, most_files: int) -> FilePool:
-        """For all logs of a process that may have so many files open. It is half of what no client can have."""
+        """Return the pool for all logs of a process. It gets half of the descriptors that connections cannot take."""
         return cls(files, most_files // 8)
 
     @property
     def is_crowded(self) -> bool:
-        """Readers should pin no more: the other half is for flushes."""
+        """Whether readers should stop pinning files, because the other half of the pool is reserved for flushes."""
         return 2 * self.pinned >= self.limit
 
     @property
     def most_flushes(self) -> int:
-        """That may be under way together."""
+        """The number of flushes that may run at the same time."""
         return max(1, self.limit // 2 // PINNED_BY_A_FLUSH)
 
     def make_room_and_open(self, handle: Handle, create: bool) -> File:
@@ -122,9 +124,7 @@ class FilePool:
         self._open.pop(handle, None)
 
     def note_loaded(self, segment: HoldsIndexes, size: int) -> None:
-        """A segment has indexes of so many bytes in memory now; those that have had theirs longest may have to give them
-        back.
-        """
+        """Record that a segment has `size` bytes of indexes in memory, and evict the oldest ones if over the limit."""
         self.forget_loaded(segment)
         size = max(size, FEWEST_LOADED_BYTES)
         while self._loaded and self._loaded_bytes + size > self.most_loaded_bytes:
@@ -138,13 +138,13 @@ class FilePool:
         self._loaded_bytes -= self._loaded.pop(segment, 0)
 
     def close(self) -> None:
-        """Closes all files; for a pool that nobody goes on using."""
+        """Close all files, when the pool is no longer needed."""
         for handle in list(self._open):
             handle.close()
 
     def _close_one(self) -> bool:
-        """False if all are pinned."""
-        for _ in range(2 * len(self._open)):  # the first round takes everybody's chance
+        """Evict one file. Return False if all are pinned."""
+        for _ in range(2 * len(self._open)):  # the first round may only clear the flags
             handle, _ = self._open.popitem(last=False)
             if not (handle.used or handle.is_pinned):
                 handle.close()

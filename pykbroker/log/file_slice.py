@@ -1,7 +1,7 @@
-"""Batches of a long answer, which stay in their file until they are sent.
+"""The batches of a large fetch response, which stay in their file until they are sent. Kafka counterpart: FileRecords.
 
-A fetch may ask for 55 MiB. To read them at once would keep everybody else waiting, and a consumer that then stalls would
-keep them in memory. A stretch holds the file open instead, also when the segment leaves the log meanwhile.
+A fetch may request 55 MiB. Reading that at once would block the event loop, and a stalled consumer would keep it in
+memory. A slice pins the file instead, so it remains readable even if the segment is deleted.
 """
 
 from __future__ import annotations
@@ -13,15 +13,14 @@ from pykbroker.log.file_pool import Handle
 
 
 class FileSlice:
-    """`length` bytes of a segment's file from `position` on: whole batches, up to the one before `next_offset`.
+    """`length` bytes of complete batches at `position` in a segment file, ending before `next_offset`.
 
-    tell_failure: hears of an error that kept them from being sent.
+    `report_failure` is called with an error that prevented sending them.
     """
 
     __slots__ = ("_file", "_handle", "_length", "_position", "next_offset", "tell_failure")
 
     def __init__(self, handle: Handle, position: int, length: int, next_offset: int) -> None:
-        """Raises: OSError."""
         self._file = handle.pin()
         self._handle = handle
         self._position = position
@@ -30,7 +29,7 @@ class FileSlice:
         self.tell_failure: Callable[[OSError], object] = lambda error: None
 
     def __del__(self) -> None:
-        if hasattr(self, "_handle"):  # else the file could not be opened
+        if hasattr(self, "_handle"):  # otherwise the file could not be opened
             self._handle.unpin()
 
     def __len__(self) -> int:
@@ -40,21 +39,23 @@ class FileSlice:
         return self.read(self._length)
 
     def read(self, count: int) -> bytes:
-        """The first `count` bytes. Raises: OSError, also when the file has become shorter."""
+        """Return the first `count` bytes. Raise OSError if the file has become too short."""
         data = self._file.pread(count, self._position)
         if len(data) < count:
             raise OSError(
-                errno.EIO, f"only {len(data)} of {count} bytes at {self._position}", self._handle.path
+                errno.EIO,
+                f"read only {len(data)} of {count} bytes at position {self._position}",
+                self._handle.path,
             )
         return data
 
     def after(self, count: int) -> FileSlice:
-        """The stretch without its first `count` bytes."""
+        """Return the slice without its first `count` bytes."""
         rest = FileSlice(self._handle, self._position + count, self._length - count, self.next_offset)
         rest.tell_failure = self.tell_failure
         return rest
 
     def place(self) -> tuple[int, int] | None:
-        """Descriptor of the file and position there, for sendfile; None if it is no file of the machine."""
+        """Return the file descriptor and position for sendfile, or None if this is not an operating system file."""
         fd = self._file.fileno()
         return None if fd < 0 else (fd, self._position)

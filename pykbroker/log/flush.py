@@ -1,12 +1,20 @@
-"""How a log gets onto the disk: flushing and closing it.
+"""The operations that flush and close a log.
 
-Written is not yet flushed. The recovery point is the offset up to which everything was; after a crash what lies behind it is
-scanned. A flush is a value, done in whichever thread may wait for the disk: `begin_flush` makes the job on the log's own
-thread, `run` is the only part that waits, `end_flush` takes the outcome in. The files are pinned in between, so that nothing
-closes them under the thread that syncs them.
+An append only writes to the page cache. The recovery point is the offset below which every record is flushed, and
+recovery scans the records after it. A flush also covers the indexes, the leader epochs and the producer snapshots. It
+has three steps, so that the log's thread never waits for the disk:
 
-A flush also writes what is known beside the batches: indexes, leader epochs, and the producers, of which a snapshot is taken
-now and then (producers.py).
+1. `begin_flush` creates a `FlushJob` on the log's thread, and pins the files so that the pool cannot close them.
+2. `FlushJob.run` syncs the files and then the directory, in any thread.
+3. `end_flush` applies the result on the log's thread, and unpins the files.
+
+Invariants:
+
+1. The recovery point advances only after a successful job, only to the end offset that the job captured at its start,
+   and only if the log was not truncated in the meantime.
+2. If a job does not complete, everything that it covered counts as unsynced again.
+3. A failed fsync is never retried: the kernel may have dropped the dirty pages, and reports that only once. The log
+   rejects appends and flushes until it is reopened.
 """
 
 from __future__ import annotations
@@ -27,12 +35,12 @@ from pykbroker.log.recovery import first_unflushed
 from pykbroker.log.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, Segment, offset_name
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS, File, Files
 
-SEGMENTS_AT_ONCE = 16  # that one flush covers
-CLOSED_AT_ONCE = 512  # logs: 3,000 that were just written take a fifth to a half less time than with 64
+SEGMENTS_AT_ONCE = 16  # per job, because `begin_flush` opens their files on the log's thread
+CLOSED_AT_ONCE = 512  # logs; closing 3,000 freshly written ones takes 20-50% less time than with 64
 
 
 class FlushJob:
-    """What a flush has to make durable. `run` may be called from another thread, between begin_flush and end_flush."""
+    """The files that one flush has to sync. `run` may be called in another thread."""
 
     __slots__ = (
         "_files",
@@ -49,13 +57,13 @@ class FlushJob:
 
     def __init__(self, files: Files, directory: str | None, upto: int, cuts: int) -> None:
         self._files = files
-        self.directory = directory  # None: no file was made, removed or renamed
+        self.directory = directory  # None if no file was created, removed or renamed
         self.handles: list[tuple[Handle, File]] = []
-        self.temporary: list[Handle] = []  # made for this job
-        self.upto = upto  # the log's end offset when the job was made
-        self.cuts = cuts  # the log's when the job was made
+        self.temporary: list[Handle] = []  # created for this job
+        self.upto = upto  # the recovery point if the job succeeds
+        self.cuts = cuts  # the log's counter when the job was created
         self.snapshots: list[int] = []
-        self.aborted: list[AbortedIndex] = []  # whose files it covers
+        self.aborted: list[AbortedIndex] = []  # the transaction indexes that the job covers
         self.done = False
         self.error: OSError | None = None
 
@@ -63,7 +71,7 @@ class FlushJob:
         self.handles.append((handle, handle.pin()))
 
     def pin_path(self, pool: FilePool, path: str) -> None:
-        """Of a file beside the batches. One that is not there has nothing to lose: a log can do without any of them."""
+        """Add an auxiliary file to the job. A missing one is ignored, because the log can rebuild or do without it."""
         handle = Handle(pool, path)
         self.temporary.append(handle)
         with suppress(FileNotFoundError):
@@ -76,20 +84,20 @@ class FlushJob:
             handle.close()
 
     def run(self) -> None:
-        """Raises: OSError."""
+        """Sync the files and then the directory. Raise OSError on failure."""
         for _, file in self.handles:
             self.sync(file)
         self.finish()
 
     def sync(self, file: File) -> None:
-        """One of its files; any of them may be synced beside the others. What fails is noted, and raised by `finish`."""
+        """Sync one file, possibly in parallel with the others. An error is recorded for `finish` to raise."""
         try:
             file.fsync()
         except OSError as error:
             self.error = error
 
     def finish(self) -> None:
-        """After all files: the directory that names them. Raises: OSError, also of a file."""
+        """Sync the directory after all files, or raise the error of one of them."""
         if self.error is not None:
             raise self.error
         if self.directory is not None:
@@ -105,27 +113,26 @@ class FlushedLog(LogState):
     """The operations of a `Log` that flush and close it."""
 
     def begin_flush(self) -> FlushJob | None:
-        """A job that makes what was appended durable, None if there is nothing to do; `end_flush` must follow.
+        """Return a job that flushes the appended records, or None if there is nothing to do. `end_flush` must follow.
 
-        It covers SEGMENTS_AT_ONCE at most, since it opens their files here: `upto` says how far that goes, and the caller
-        begins another one for the rest. Raises: OSError, always after a flush that failed: the kernel may have dropped the
-        pages, and says so only once.
+        A job covers at most MAX_SEGMENTS_PER_FLUSH segments, so the caller repeats until it gets None. After a failed
+        flush this always raises OSError (invariant 3).
         """
         if self.failure is not None:
             raise self._refusal(self.failure)
-        if self._abandoned:  # another topic's log may have its path
+        if self._abandoned:  # another topic's log may have this path by now
             raise OSError(errno.ESTALE, "the log is closed", self.path)
         if self.recovery_point >= self.log_end_offset and not self._directory_changed:
             return None
         self.epochs.save()
         directory = self.path if self._directory_changed or self.epochs.unsynced else None
         first = first_unflushed(self._bases, self.recovery_point)
-        behind = first + SEGMENTS_AT_ONCE
-        upto = self._bases[behind] if behind < len(self._bases) else self.log_end_offset
+        stop = first + SEGMENTS_AT_ONCE
+        upto = self._bases[stop] if stop < len(self._bases) else self.log_end_offset
         job = FlushJob(self.pool.files, directory, upto, self.cuts)
         job.snapshots = [offset for offset in self._unsynced_snapshots if offset <= upto]
         try:
-            self._collect(job, self.segments[first:behind])
+            self._collect(job, self.segments[first:stop])
         except OSError:
             job.release()
             raise
@@ -136,7 +143,7 @@ class FlushedLog(LogState):
         return job
 
     def _collect(self, job: FlushJob, segments: list[Segment]) -> None:
-        """All files of theirs, and the snapshots. The active segment's indexes are not: recovery makes them anew."""
+        """Add the segments' files and the snapshots to `job`, but not the active indexes, which recovery rebuilds."""
         for segment in segments:
             job.pin(segment.handle)
             segment.aborted.save()
@@ -144,7 +151,8 @@ class FlushedLog(LogState):
                 job.aborted.append(segment.aborted)
                 job.directory = self.path
                 job.pin_path(self.pool, segment.aborted.path)
-            if segment.sealed and not segment.suffix:  # else a compaction has made them durable
+            # compaction has already synced the files that have a suffix
+            if segment.sealed and not segment.suffix:
                 segment.save_indexes()
                 job.pin_path(self.pool, segment.prefix + INDEX_SUFFIX)
                 job.pin_path(self.pool, segment.prefix + TIME_INDEX_SUFFIX)
@@ -157,12 +165,12 @@ class FlushedLog(LogState):
             self._is_id_durable = True
 
     def end_flush(self, job: FlushJob) -> None:
-        """Takes a job's outcome in. After a failed sync the log takes no more appends: what the disk holds is unknown."""
+        """Apply a job's result. After a failed fsync the disk's contents are unknown, so the log rejects appends."""
         job.release()
         if job.done:
-            if job.cuts == self.cuts:  # else other records may stand there by now
+            if job.cuts == self.cuts:  # otherwise these offsets may hold other records by now
                 self.recovery_point = max(self.recovery_point, job.upto)
-            if not self._abandoned:  # another topic's log may have its path
+            if not self._abandoned:  # another topic's log may have this path by now
                 self._ends.forget_upto(self.recovery_point)
         else:
             self._directory_changed = self.epochs.unsynced = True
@@ -170,15 +178,12 @@ class FlushedLog(LogState):
             for each in job.aborted:
                 each.unsynced = True
             self._unsynced_snapshots[:0] = [offset for offset in job.snapshots if offset in self._snapshots]
-            # A directory that could not even be opened has lost nothing.
+            # If the directory could not even be opened, nothing was lost.
             if job.error is not None and job.error.errno not in OUT_OF_DESCRIPTORS:
                 self.failure = job.error
 
     def flush(self) -> None:
-        """Makes everything appended so far durable.
-
-        Raises: OSError.
-        """
+        """Make all appended records durable."""
         while (job := self.begin_flush()) is not None:
             try:
                 job.run()
@@ -186,9 +191,9 @@ class FlushedLog(LogState):
                 self.end_flush(job)
 
     def close(self) -> None:
-        """Flushes, and leaves the files as a clean stop does: indexes written, producers in a snapshot at the end offset.
+        """Flush and close the log cleanly: write the indexes, and a producer snapshot at the end offset.
 
-        Raises: OSError; the files are closed all the same.
+        The files are closed even if this raises OSError.
         """
         job = self.begin_close()
         if job is None:
@@ -200,9 +205,9 @@ class FlushedLog(LogState):
                 job = self.end_close(job)
 
     def begin_close(self) -> FlushJob | None:
-        """The job of a close, None if there is nothing to do; `end_close` must follow.
+        """Return the first flush job of a close, or None if there is nothing to do. `end_close` must follow.
 
-        Raises: OSError; the files are closed then.
+        If this raises OSError, the files are closed.
         """
         if self.failure is not None:
             return None
@@ -215,34 +220,34 @@ class FlushedLog(LogState):
             raise
 
     def end_close(self, job: FlushJob | None) -> FlushJob | None:
-        """Takes the job's outcome in. Returns the next job where it did not cover all; else the files are closed.
+        """Apply a job's result, and return the next job if one is needed. Otherwise close the files.
 
-        A failure stands in `failure`.
+        An error is stored in `failure`, not raised.
         """
         if job is not None:
             self.end_flush(job)
-            self.failure = self.failure or job.error  # nobody tries again
+            self.failure = self.failure or job.error  # there will be no retry
         if job is not None and job.done:
             try:
-                following = self.begin_flush()
+                next_job = self.begin_flush()
             except OSError as error:
                 self.failure = self.failure or error
             else:
-                if following is not None:
-                    return following
+                if next_job is not None:
+                    return next_job
         self.abandon()
         return None
 
     def abandon(self) -> None:
-        """Closes the files and writes nothing: the log is to be deleted, or its disk failed."""
+        """Close the files without writing anything, because the log is being deleted or its disk has failed."""
         self._abandoned = True
         for segment in self.segments:
             segment.retire()
 
-    # snapshots of the producers
+    # Producer snapshots
 
     def _take_snapshot(self, offset: int) -> None:
-        """Writes the producers at `offset`, the end of what they have taken in."""
+        """Write a snapshot of the producer state, which must cover the log up to `offset`."""
         if not offset or offset in self._snapshots:
             return
         path = f"{self.path}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
@@ -260,44 +265,40 @@ class FlushedLog(LogState):
 
 
 ForEach = Callable[[Callable[[Any], object], Sequence[Any]], None]
-"""`Threads.for_each`."""
+"""The type of `Threads.for_each`."""
 
 RunAll = Callable[[Sequence[FlushJob]], None]
-"""Runs them, in any order or at once, and returns when all have ended. What fails stands in the job's `error`."""
+"""Runs flush jobs, in any order or in parallel, and returns when all have ended. Errors are left in `FlushJob.error`."""
 
 
 def run_one_by_one(jobs: Sequence[FlushJob]) -> None:
-    """The plain `RunAll`."""
     for job in jobs:
-        with suppress(OSError):  # it stands in the job
+        with suppress(OSError):  # the error is stored in the job
             job.run()
 
 
 def run_side_by_side(for_each: ForEach, jobs: Sequence[FlushJob]) -> None:
-    """A `RunAll` that has the disk answer for many files together: that takes a tenth of the time."""
-    for_each(sync_of_job, [(job, file) for job in jobs for _, file in job.handles])
-    for_each(finish_noting_errors, jobs)
+    """Sync the files of all jobs in parallel, which takes a tenth of the time. With `for_each` bound, this is a `RunAll`."""
+    for_each(_sync_file, [(job, file) for job in jobs for _, file in job.handles])
+    for_each(_finish_job, jobs)
 
 
-def sync_of_job(each: tuple[FlushJob, File]) -> None:
+def _sync_file(each: tuple[FlushJob, File]) -> None:
     job, file = each
     job.sync(file)
 
 
-def finish_noting_errors(job: FlushJob) -> None:
+def _finish_job(job: FlushJob) -> None:
     with suppress(OSError):
         job.finish()
 
 
 def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:
-    """Flushes and closes them, waiting for the disk for as many at once as can have their files open.
-
-    Returns the failures.
-    """
+    """Flush and close `logs`, as many at a time as the file pool allows, and return the errors."""
     failures: list[OSError] = []
     closing: list[tuple[FlushedLog, FlushJob]] = []
 
-    def note(log: FlushedLog, job: FlushJob | None) -> None:
+    def enqueue_or_close(log: FlushedLog, job: FlushJob | None) -> None:
         if job is not None:
             closing.append((log, job))
             return
@@ -307,15 +308,15 @@ def close_logs(logs: Iterable[FlushedLog], run_all: RunAll) -> list[OSError]:
 
     def finish() -> None:
         while closing:
-            closed = closing.copy()
+            batch = closing.copy()
             closing.clear()
-            run_all([job for _, job in closed])
-            for log, job in closed:
-                note(log, log.end_close(job))
+            run_all([job for _, job in batch])
+            for log, job in batch:
+                enqueue_or_close(log, log.end_close(job))
 
     for log in logs:
         try:
-            note(log, log.begin_close())
+            enqueue_or_close(log, log.begin_close())
         except OSError as error:
             log.failure = error
             failures.append(error)

@@ -1,9 +1,9 @@
-"""Which logs lie in the log directories, and up to where each goes, without opening them.
+"""The discovery of the logs in the log directories, and of where each ends, without opening them.
 
-For who has to know what the logs know before there is a cluster that says which of them count
-(server/znode_recovery/restore_from_logs.py, recover.py). A log is followed from the last entry of its last segment's index,
-so a large one costs no more than a small one. Nothing is changed, and nothing is checked: what a crash has torn may count
-as if it were whole, but no more than that.
+Metadata recovery needs this before there is cluster metadata that says which logs are valid
+(server/znode_recovery/restore_from_logs.py, recover.py). The scan starts at the last index entry of the last segment,
+so a large log costs no more than a small one. It changes nothing and verifies no checksums, so a batch that a crash
+tore may count as complete.
 """
 
 from __future__ import annotations
@@ -26,9 +26,12 @@ NO_EPOCH = -1
 
 
 class LogReach(NamedTuple):
-    """How far a log goes. Of two replicas the larger one has all that is committed, and the same is the same log.
+    """Where a log ends. Of two replicas, the greater has all committed records, and equal ones are identical.
 
-    written_epoch: leader epoch of the last record. end_offset: behind it. latest_epoch: that the log has heard of.
+    Attributes:
+        written_epoch: The leader epoch of the last record.
+        end_offset: The offset after the last record.
+        latest_epoch: The latest leader epoch that the log knows, even without records.
     """
 
     written_epoch: int = NO_EPOCH
@@ -37,7 +40,7 @@ class LogReach(NamedTuple):
 
 
 class FoundLog(NamedTuple):
-    """path: where it is; home: where it belongs, which is another place if it was set aside."""
+    """A log at `path`. `home` is its regular path, which differs if the log was set aside."""
 
     path: str
     home: str
@@ -45,19 +48,20 @@ class FoundLog(NamedTuple):
 
 
 FoundLogs = dict[tuple[str, bytes], dict[int, FoundLog]]
-"""Logs by topic and its id, then by partition."""
+"""Logs by (topic name, topic ID), then by partition."""
 
 
 def survey(
     files: Files, directories: Iterable[str], *, aside: bool = False, names: Mapping[bytes, str] | None = None
 ) -> FoundLogs:
-    """Every log; of two that are of one partition the one that goes further.
+    """Find all logs. Of two for the same partition, keep the more up-to-date one.
 
-    aside: also those that were set aside. names: of topics, by id: a log that was set aside may have a shortened one, and
-    one that is in its place may have lost the file with the id. Raises: OSError.
+    Args:
+        include_strays: Also find logs that were set aside.
+        names: Topic names by ID. A stray log's name may be shortened, and a regular log may have lost its topic ID.
     """
-    found: FoundLogs = {}
-    nameless: list[tuple[TopicPartition, str]] = []
+    logs: FoundLogs = {}
+    without_id: list[tuple[TopicPartition, str]] = []
     for directory in directories:
         for name, is_directory in files.listdir(directory):
             marked = SET_ASIDE.fullmatch(name) if aside else None
@@ -68,18 +72,18 @@ def survey(
             topic_id = read_topic_id(files, path)
             if topic_id is None:
                 if not marked:
-                    nameless.append((key, path))
+                    without_id.append((key, path))
                 continue
             topic = (names or {}).get(topic_id, key[0]) if marked else key[0]
-            _take_in(found, (topic, topic_id), key[1], path, f"{directory}/{topic}-{key[1]}", files)
-    ids = dict(found.keys()) | {name: each for each, name in (names or {}).items()}
-    for (topic, index), path in nameless:
-        _take_in(found, (topic, ids.get(topic) or id_of_name(topic)), index, path, path, files)
-    return found
+            _add_log(logs, (topic, topic_id), key[1], path, f"{directory}/{topic}-{key[1]}", files)
+    ids = dict(logs.keys()) | {name: each for each, name in (names or {}).items()}
+    for (topic, index), path in without_id:
+        _add_log(logs, (topic, ids.get(topic) or id_of_name(topic)), index, path, path, files)
+    return logs
 
 
 def topics_with_logs(files: Files, directories: Iterable[str]) -> set[bytes | None]:
-    """The ids of topics of which there is a log, and None for a log that does not say. Raises: OSError."""
+    """Return the IDs of the topics that have a log. The set includes None if a log has no topic ID."""
     return {
         read_topic_id(files, f"{directory}/{name}")
         for directory in directories
@@ -88,40 +92,39 @@ def topics_with_logs(files: Files, directories: Iterable[str]) -> set[bytes | No
     }
 
 
-def _take_in(
-    found: FoundLogs, topic: tuple[str, bytes], index: int, path: str, home: str, files: Files
+def _add_log(
+    logs: FoundLogs, topic: tuple[str, bytes], index: int, path: str, home: str, files: Files
 ) -> None:
     log = FoundLog(path, home, reach_of(files, path))
-    other = found.setdefault(topic, {}).setdefault(index, log)
+    other = logs.setdefault(topic, {}).setdefault(index, log)
     if (log.reach, path == home) > (other.reach, other.path == other.home):
-        found[topic][index] = log
+        logs[topic][index] = log
 
 
 def id_of_name(topic: str) -> bytes:
-    """The id of a topic of which no log knows one, as in those of Kafka before 2.8: all brokers find the same."""
+    """Derive an ID for a topic whose logs have none, as before Kafka 2.8. All brokers derive the same one."""
     from hashlib import sha256
 
     return sha256(topic.encode()).digest()[:16]
 
 
 def compacted_topics(files: Files, directories: Iterable[str]) -> frozenset[str]:
-    """Topics of which some log was compacted. Raises: OSError."""
-    found: set[str] = set()
+    """Return the topics that have an entry in a cleaner checkpoint."""
+    topics: set[str] = set()
     for directory in directories:
         try:
-            found |= {topic for topic, _ in read_offsets(files, directory, CLEANED_UPTO)}
+            topics |= {topic for topic, _ in read_offsets(files, directory, CLEANED_UPTO)}
         except ValueError:
             continue
-    return frozenset(found)
+    return frozenset(topics)
 
 
 def reach_of(files: Files, path: str) -> LogReach:
-    """Raises: OSError."""
     epochs = LeaderEpochs(files, path)
     try:
         epochs.load()
     except ValueError:
-        epochs.clear()  # the last batches say it
+        epochs.clear()  # the last batches give the epoch
     written, end = NO_EPOCH, 0
     for last_epoch, next_offset in _last_batches(files, path):
         written, end = last_epoch, next_offset
@@ -131,7 +134,7 @@ def reach_of(files: Files, path: str) -> LogReach:
 
 
 def _last_batches(files: Files, path: str) -> Iterator[tuple[int, int]]:
-    """(leader epoch, next offset) of the last ones; of a segment without any its base offset alone."""
+    """Yield the last segment's base offset without an epoch, then (leader epoch, next offset) of its last batches."""
     stems = [name.removesuffix(LOG_SUFFIX) for name, _ in files.listdir(path) if name.endswith(LOG_SUFFIX)]
     stem = max((each for each in stems if each.isdecimal()), default=None)
     if stem is None:
@@ -142,7 +145,7 @@ def _last_batches(files: Files, path: str) -> Iterator[tuple[int, int]]:
     position = _last_indexed(files, f"{path}/{stem}{INDEX_SUFFIX}")
     file = files.open(f"{path}/{name}", write=False)
     try:
-        for start in (position, 0):  # an index that is damaged leads nowhere
+        for start in (position, 0):  # fall back to the start if the index is corrupt
             for header in _batches_from(file, start, size):
                 yield header.partition_leader_epoch, header.next_offset
                 position = -1
@@ -162,7 +165,7 @@ def _batches_from(file: File, position: int, size: int) -> Iterator[BatchHeader]
 
 
 def _last_indexed(files: Files, path: str) -> int:
-    """Where a batch begins, not far from the end; 0 if that is not known."""
+    """Return the position of the last indexed batch, or 0 if it is unknown."""
     try:
         index = OffsetIndex.decode(files.read(path))
     except FileNotFoundError:

@@ -1,23 +1,22 @@
-"""The indexes of a segment: where its batches are by offset and by time, and which transactions were aborted in it.
+"""The offset, time and transaction indexes of a segment. Kafka counterparts: OffsetIndex, TimeIndex, TransactionIndex.
 
-The first two are sparse, in memory as columns and on disk in Kafka's format:
+The first two are sparse. They are columns in memory, and have Kafka's format on disk:
 
-    .index      { relative_offset int32 | position int32 }    the last offset of the batch that begins at that position
+    .index      { relative_offset int32 | position int32 }    the last offset of the batch that starts at that position
     .timeindex  { timestamp int64 | relative_offset int32 }   the largest timestamp so far, and the last offset of its batch
 
-An entry is made when more than `index.interval.bytes` were appended since the last one. Offsets are relative to the
-segment's base offset. Kafka preallocates and maps these files, so after its crash they end in zeros; it trims them
-when it closes or rolls a segment. Ours are written when a segment is sealed, flushed or closed and hold entries only:
-until then the entries are in memory, since after a crash everything behind the recovery point is scanned and indexed
-again in any case.
+An entry is added when more than `index.interval.bytes` were appended since the last one. Offsets are relative to the
+segment's base offset. Kafka preallocates these files and trims them on a roll or close, so after a Kafka crash they end
+in zeros. Ours contain only entries, and are written when the segment is sealed or closed. Until then the entries stay
+in memory, because recovery reindexes everything after the recovery point anyway.
 
-The third, .txnindex, says what a reader with read_committed has to leave out. It is made with the first entry, in Kafka's
-format (AbortedTxn, TransactionIndex):
+The transaction index lists the records that a read_committed consumer must skip. Its file is created with the first
+entry:
 
-    { version int16 (0) | producer_id int64 | first_offset int64 | last_offset int64 | last_stable_offset int64 } ...
+    .txnindex   { version int16 (0) | producer_id int64 | first_offset int64 | last_offset int64 | last_stable_offset int64 }
 
-An entry stands with the segment that holds the transaction's marker, `last_offset`, in the order of the markers. Readers get
-producer and first offset, and skip that producer's records from there to its next marker.
+An entry belongs to the segment with the abort marker, at `last_offset`, and entries are in marker order. A consumer
+receives the producer ID and the first offset, and skips that producer's records from there to its next marker.
 """
 
 from __future__ import annotations
@@ -43,19 +42,19 @@ SWAP = sys.byteorder == "little"
 
 
 class OffsetIndex:
-    """Offset to position. Offsets are relative to the segment's base offset."""
+    """A sparse map from offsets, relative to the segment's base offset, to file positions."""
 
     __slots__ = ("offsets", "positions", "saved", "stale")
 
     def __init__(self) -> None:
         self.offsets = array("i")
         self.positions = array("i")
-        self.saved = 0  # entries that the file holds, and that are right there
-        self.stale = True  # the file is missing, or holds other than these entries
+        self.saved = 0  # the number of entries that are correct in the file
+        self.stale = True  # the file is missing, or differs from these entries
 
     @classmethod
     def decode(cls, data: Buffer) -> OffsetIndex | None:
-        """The index that a file holds, without the zeros behind it; None if the file makes no sense."""
+        """Parse an index file, ignoring trailing zeros. Return None if it is corrupt."""
         used = -(-len(bytes(data).rstrip(b"\0")) // OFFSET_ENTRY_SIZE) * OFFSET_ENTRY_SIZE
         if used > len(data):
             return None
@@ -66,10 +65,10 @@ class OffsetIndex:
         index.offsets, index.positions = columns[0::2], columns[1::2]
         index.saved = len(index.offsets)
         index.stale = used != len(data)
-        return index if _rises(index.offsets) and _rises(index.positions) else None
+        return index if _is_ascending(index.offsets) and _is_ascending(index.positions) else None
 
     def encode(self, start: int = 0) -> bytes:
-        """Entries from number `start` on, as the file holds them."""
+        """Return the entries from index `start` on in the file format."""
         columns = array("i", bytes((len(self.offsets) - start) * OFFSET_ENTRY_SIZE))
         columns[0::2], columns[1::2] = self.offsets[start:], self.positions[start:]
         if SWAP:
@@ -85,17 +84,17 @@ class OffsetIndex:
         self.stale = True
 
     def lookup(self, relative_offset: int) -> int:
-        """A position at or before the batch that holds the offset: the closest that is known."""
+        """Return the closest indexed position at or before the batch that contains the offset."""
         slot = bisect_right(self.offsets, relative_offset) - 1
         return self.positions[slot] if slot >= 0 else 0
 
     def boundary_at_or_before(self, position: int) -> int:
-        """The largest indexed batch start that is not behind `position`; 0 if there is none."""
+        """Return the last indexed position at or before `position`, or 0 if there is none."""
         slot = bisect_right(self.positions, position) - 1
         return self.positions[slot] if slot >= 0 else 0
 
     def truncate(self, position: int) -> None:
-        """Drops the entries of batches that begin at `position` or behind."""
+        """Remove the entries of batches that start at or after `position`."""
         keep = bisect_left(self.positions, position)
         del self.offsets[keep:], self.positions[keep:]
         self.saved = min(self.saved, keep)
@@ -103,7 +102,7 @@ class OffsetIndex:
 
 
 class TimeIndex:
-    """Timestamp to offset. Both columns rise."""
+    """A sparse map from timestamps to relative offsets. Both columns ascend."""
 
     __slots__ = ("offsets", "saved", "stale", "timestamps")
 
@@ -115,10 +114,10 @@ class TimeIndex:
 
     @classmethod
     def decode(cls, data: Buffer) -> TimeIndex | None:
-        """The index that a file holds, without the zeros behind it; None if the file makes no sense."""
+        """Parse an index file, ignoring trailing zeros. Return None if it is corrupt."""
         used = -(-len(bytes(data).rstrip(b"\0")) // TIME_ENTRY_SIZE) * TIME_ENTRY_SIZE
         if not used and len(data) == TIME_ENTRY_SIZE:
-            used = TIME_ENTRY_SIZE  # timestamp 0 at the base offset, and nothing preallocated
+            used = TIME_ENTRY_SIZE  # a real entry for timestamp 0 at the base offset, not preallocated space
         if used > len(data):
             return None
         index = cls()
@@ -127,43 +126,43 @@ class TimeIndex:
             index.offsets.append(offset)
         index.saved = len(index.offsets)
         index.stale = used != len(data)
-        return index if _rises(index.timestamps) and _rises(index.offsets, le) else None
+        return index if _is_ascending(index.timestamps) and _is_ascending(index.offsets, le) else None
 
     def encode(self, start: int = 0) -> bytes:
-        """Entries from number `start` on, as the file holds them."""
+        """Return the entries from index `start` on in the file format."""
         return b"".join(map(TIME_ENTRY.pack, self.timestamps[start:], self.offsets[start:]))
 
     def __len__(self) -> int:
         return len(self.offsets)
 
     def append(self, timestamp: int, relative_offset: int) -> None:
-        """Adds an entry if the timestamp is larger than the last one's."""
+        """Add an entry if its timestamp is larger than the last one."""
         if timestamp > (self.timestamps[-1] if self.timestamps else -1):
             self.timestamps.append(timestamp)
             self.offsets.append(relative_offset)
             self.stale = True
 
     def lookup(self, timestamp: int) -> int:
-        """A relative offset before which every record is older than `timestamp`, its batch excepted."""
+        """Return a relative offset such that all batches before its own are older than `timestamp`."""
         slot = bisect_right(self.timestamps, timestamp) - 1
         return self.offsets[slot] if slot >= 0 else 0
 
     def truncate(self, relative_offset: int) -> None:
-        """Drops the entries of offsets from `relative_offset` on."""
+        """Remove the entries from `relative_offset` on."""
         keep = bisect_left(self.offsets, relative_offset)
         del self.timestamps[keep:], self.offsets[keep:]
         self.saved = min(self.saved, keep)
         self.stale = True
 
 
-def _rises(column: array[int], in_order: Callable[[int, int], bool] = lt) -> bool:
+def _is_ascending(column: array[int], in_order: Callable[[int, int], bool] = lt) -> bool:
     if column and column[0] < 0:
         return False
     return all(map(in_order, column, islice(column, 1, None)))
 
 
 class AbortedTransaction(NamedTuple):
-    """last_offset: of the marker. last_stable_offset: below it everything was decided when the marker was written."""
+    """An entry of the transaction index: `last_offset` is the marker's, and `last_stable_offset` is as of that marker."""
 
     producer_id: int
     first_offset: int
@@ -172,9 +171,10 @@ class AbortedTransaction(NamedTuple):
 
 
 class AbortedIndex:
-    """The entries of one segment: read at the first look, kept in memory until `forget`, written by `save`.
+    """The aborted transactions of one segment: loaded at first use, cached until `evict`, and written by `save`.
 
-    Until a flush the file may lack the last ones: recovery finds them again in the batches behind the recovery point.
+    Until a flush, the file may lack the latest entries. Recovery rebuilds those from the batches after the recovery
+    point.
     """
 
     __slots__ = ("_added", "_entries", "_files", "_saved", "path", "unsynced")
@@ -183,9 +183,9 @@ class AbortedIndex:
         self._files = files
         self.path = path
         self._entries: list[AbortedTransaction] | None = None
-        self._added: list[AbortedTransaction] = []  # since the last look
-        self._saved = True  # the file holds these entries; none: there is no file
-        self.unsynced = False  # there is a file, and it is not durable
+        self._added: list[AbortedTransaction] = []  # not yet merged into `_entries`
+        self._saved = True  # the file matches the entries; without entries, there is no file
+        self.unsynced = False  # the file exists but is not durable yet
 
     def _listed(self) -> list[AbortedTransaction]:
         if self._entries is None:
@@ -199,31 +199,31 @@ class AbortedIndex:
         return self._entries
 
     def __iter__(self) -> Iterator[AbortedTransaction]:
-        """Raises: OSError."""
+        """Iterate over the entries. The first use reads the file, and may raise OSError."""
         return iter(self._listed())
 
     def append(self, entries: Iterable[AbortedTransaction]) -> None:
-        """Reads no file: their markers stand in the log already, so nothing may fail any more."""
+        """Add entries without reading the file. Their markers are already in the log, so this must not fail."""
         self._added += entries
         self._saved = False
 
     def truncate(self, offset: int) -> None:
-        """Drops the transactions whose markers stand at `offset` or behind. Raises: OSError."""
+        """Remove the transactions whose markers are at or after `offset`."""
         kept = [entry for entry in self if entry.last_offset < offset]
         if len(kept) < len(self._listed()):
             self._entries, self._saved = kept, False
 
     def clear(self) -> None:
-        """All of them are to be found again."""
+        """Remove all entries, before recovery rebuilds them."""
         self._entries, self._added, self._saved = [], [], False
 
     def forget(self) -> None:
-        """Drops the entries from memory, if the file has them: the next look reads them. There may be millions of a week."""
+        """Drop the entries from memory if they are saved. A week's log can have millions."""
         if self._saved:
             self._entries = None
 
     def save(self) -> None:
-        """Brings the file up to date. Raises: OSError."""
+        """Bring the file up to date, without syncing it."""
         if self._saved:
             return
         entries = self._listed()
@@ -236,6 +236,6 @@ class AbortedIndex:
 
 
 def decode_aborted(data: Buffer) -> list[AbortedTransaction]:
-    """What a file holds; a last entry that was cut off is none."""
-    whole = memoryview(data)[: len(data) - len(data) % ABORTED_ENTRY.size]
-    return [AbortedTransaction(*fields[1:]) for fields in ABORTED_ENTRY.iter_unpack(whole)]
+    """Parse a .txnindex file, ignoring an incomplete last entry."""
+    complete = memoryview(data)[: len(data) - len(data) % ABORTED_ENTRY.size]
+    return [AbortedTransaction(*fields[1:]) for fields in ABORTED_ENTRY.iter_unpack(complete)]

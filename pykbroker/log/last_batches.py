@@ -1,9 +1,9 @@
-"""The last batches of each idempotent producer, from the log itself, when its state comes from a snapshot.
+"""The restoration of each producer's recent batches from the log, after its state was loaded from a snapshot.
 
-A snapshot has one batch of each producer, as Kafka writes it. But a producer may have five on the way when the broker stops,
-and repeat those for which it got no answer, though they are in the log. The first of them would be out of order, and
-librdkafka writes all five once more then, in a new epoch. So a start looks at the headers of the last batches before the
-snapshot. That is bounded, and enough for ten producers that write at the same time. (Kafka goes by the snapshot alone.)
+Kafka's snapshot format has one batch per producer. But a producer can have five batches in flight at shutdown, and
+retries the unacknowledged ones even though they are in the log. The first retry would be out of order, and librdkafka
+would then write all five again in a new epoch. So loading also reads the headers of the last batches before the
+snapshot. Their number is limited, and suffices for ten concurrent producers. (Kafka uses only the snapshot.)
 """
 
 from __future__ import annotations
@@ -18,43 +18,43 @@ from pykbroker.log.segment import INDEX_SUFFIX, BatchPosition, Segment
 from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 
-LOOKED_AT = 50  # batches
+LOOKED_AT = 50
 MOST_SEGMENTS = 20
-SMALL_BYTES = 32 * 1024  # of a segment that is looked at from its beginning on
-ENTRIES = (8, LOOKED_AT)  # of the index to go back: enough for small batches, and for any
+SMALL_BYTES = 32 * 1024  # a segment up to this size is scanned from its start
+ENTRIES = (8, LOOKED_AT)  # how many index entries to go back: enough for small batches, then for any
 
 
 def recall(files: Files, segments: Sequence[Segment], state: ProducerState) -> None:
-    """state: as a snapshot has it. segments: of its log, rising."""
+    """Add the recent batches to `state`, which comes from a snapshot. `segments` are those of its log, ascending."""
     if not state.entries:
         return
     before = [each for each in segments if each.size and each.base_offset < state.map_end]
-    found: list[BatchHeader] = []
+    recent: list[BatchHeader] = []
     for segment in reversed(before[-MOST_SEGMENTS:]):
         headers: list[BatchHeader] = []
-        with suppress(OSError):  # then this state is as good as the snapshot
+        with suppress(OSError):  # the state then has only what the snapshot had
             headers = last_headers(files, segment)
-        found[:0] = headers
-        if not headers or len(found) >= LOOKED_AT:
+        recent[:0] = headers
+        if not headers or len(recent) >= LOOKED_AT:
             break
-    state.recall([header for header in found if header.next_offset <= state.map_end])
+    state.recall([header for header in recent if header.next_offset <= state.map_end])
 
 
 def last_headers(files: Files, segment: Segment) -> list[BatchHeader]:
-    """Of a segment's last batches. Raises: OSError."""
-    places: deque[BatchPosition] = deque(maxlen=LOOKED_AT)
-    for start in _starts(files, segment):
-        places = deque(segment.walk(start), maxlen=LOOKED_AT)
-        if len(places) == LOOKED_AT:
+    """Return the headers of a segment's last batches."""
+    positions: deque[BatchPosition] = deque(maxlen=LOOKED_AT)
+    for start in _scan_starts(files, segment):
+        positions = deque(segment.walk(start), maxlen=LOOKED_AT)
+        if len(positions) == LOOKED_AT:
             break
     file = segment.handle.open()
-    return [read_header(file.pread(HEADER_SIZE, place.position), 0) for place in places]
+    return [read_header(file.pread(HEADER_SIZE, batch.position), 0) for batch in positions]
 
 
-def _starts(files: Files, segment: Segment) -> list[int]:
-    """Where to look from on, and where if that was not enough. The index is not loaded for this: that of 1 GB has 2 MB.
+def _scan_starts(files: Files, segment: Segment) -> list[int]:
+    """Return the positions from which to try scanning, the latest first.
 
-    Raises: OSError.
+    This reads only the end of the offset index, which has 2 MB for a 1 GB segment.
     """
     if segment.size <= SMALL_BYTES:
         return [0]
@@ -67,5 +67,5 @@ def _starts(files: Files, segment: Segment) -> list[int]:
     finally:
         file.close()
     if not index:
-        return []  # Kafka has died, and left room behind the entries
+        return []  # Kafka crashed, and left preallocated space after the entries
     return [index.positions[-count] if count <= len(index) else 0 for count in ENTRIES]

@@ -1,21 +1,22 @@
-"""The log of one partition: segments, producers and leader epochs as one thing that is appended to and read.
+"""The log of one partition: its segments, producer state and leader epochs.
 
-An append is: check the batch (validate.py), check its producer's sequence, roll if the segment is full, write sixteen
-fresh bytes and the rest as it was received with one call, and only then note offset, producer and epoch. A write that
-fails leaves everything as it was. What is large was written before (batch_file.py).
+An append validates the batch (validate.py), checks the producer's sequence number, and rolls the segment if necessary.
+One call then writes a new 16-byte prefix and the rest of the batch as it was received. The end offset and the producer
+state change only after that, so a failed write leaves the log as it was. Large batches are written in advance
+(batch_file.py).
 
-A log is built in layers, and each uses only those above it in this list:
+`Log` is built in layers, and each uses only those above it in this list:
 
     log_state.py       all attributes, and their invariants
     flush.py           flushing and closing
     segmented_log.py   rolling, deleting, truncating and replacing segments
     log.py             appending and reading
 
-A flush can run in another thread; everything else is called from one thread, and nothing here waits. Time comes in as an
-argument.
+Unless a method says otherwise, it must be called from the one thread that owns the log. Nothing here waits or reads a
+clock, and any method that touches the disk can raise OSError.
 
-The counterparts in Kafka are UnifiedLog, LocalLog and LogSegment. High watermark and who may read what are the
-partition's business (server), not the log's.
+Kafka counterparts: UnifiedLog and LocalLog. Unlike in Kafka, the high watermark and read isolation belong to
+`Partition`.
 """
 
 from __future__ import annotations
@@ -51,20 +52,20 @@ from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 
 
 class Appended(NamedTuple):
-    """What an append gave."""
+    """The result of an append."""
 
     base_offset: int
     last_offset: int
-    log_append_time_ms: int  # -1 unless the topic has LogAppendTime
+    log_append_time_ms: int  # -1 unless the topic uses LogAppendTime
     log_start_offset: int
-    duplicate: bool  # stored before: the offsets are those of the first time
+    duplicate: bool  # the batch was already stored, and these are its original offsets
 
 
-_new_tuple = tuple.__new__  # calling a NamedTuple is a function call more
+_new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
 
 class Log(SegmentedLog):
-    """The log of one partition. Offsets are absolute; log_end_offset is the next record's."""
+    """The log of one partition. Offsets are absolute, and `log_end_offset` is the offset of the next record."""
 
     @classmethod
     def open(
@@ -82,11 +83,15 @@ class Log(SegmentedLog):
         clean: bool = False,
         pace: Callable[[int], None] = lambda _: None,
     ) -> Log:
-        """Opens the log in directory `path`, which is made if it is missing.
+        """Open the log in the directory `path`, creating it if necessary.
 
-        recovery_point, log_start_offset: as the checkpoints have them. clean: the last stop was clean, and nothing is
-        scanned. pace: called while much is read, with the bytes read since; may raise. Raises: OSError; StartError for data
-        that cannot be served.
+        Args:
+            recovery_point, log_start_offset: The checkpointed values.
+            clean: The last shutdown was clean, so no scan is needed.
+            pace: Called during long scans with the bytes read since the last call. It may raise to abort.
+
+        Raises:
+            StartError: The log contains an unsupported message format.
         """
         is_new = files.mkdir(path)
         pool = FilePool(files) if pool is None else pool
@@ -94,7 +99,7 @@ class Log(SegmentedLog):
         loaded = loader.load(recovery_point=recovery_point, log_start_offset=log_start_offset, clean=clean)
         return cls(pool, path, topic, partition, settings, loaded)
 
-    # appending
+    # Appending
 
     def append(
         self,
@@ -105,13 +110,15 @@ class Log(SegmentedLog):
         checked: Checked | None = None,
         header: BatchHeader | None = None,
     ) -> Appended:
-        """Appends one batch as the leader: offsets, leader epoch and, if the topic says so, the time are written into it.
+        """Append one batch as the leader, and assign its offsets, its leader epoch and, if configured, the append time.
 
-        checked: what `check_long` gave for it a moment ago, if that was asked for already. header: what
-        `header_of` gave for it, if somebody has read it.
+        Args:
+            checked: The result of `validate_in_thread`, if the caller has just validated the batch.
+            header: The result of `header_of`, if the caller has already parsed it.
 
-        Raises: ApiError with Kafka's code for what is wrong with the batch; OSError if the disk fails, and nothing is
-        stored then.
+        Raises:
+            ApiError: The batch is invalid. The code is the one that Kafka returns.
+            OSError: The write failed, and nothing was stored.
         """
         if checked is not None:
             if isinstance(checked, BatchFile) and checked.directory == self.path:
@@ -123,7 +130,7 @@ class Log(SegmentedLog):
         if has_producer and origin is CLIENT:
             earlier = self.producers.check(header)
             if earlier is not None:
-                return self._answer_again(earlier)
+                return self._duplicate_result(earlier)
         base_offset = self.log_end_offset
         last_offset = base_offset + header.last_offset_delta
         max_timestamp = header.max_timestamp
@@ -135,131 +142,131 @@ class Log(SegmentedLog):
         if has_producer:
             self.producers.take_in(header, base_offset, records, now_ms)
             if self.producers.aborted:
-                self._note_aborted(segment)
-        self._note_end(last_offset + 1)
+                self._index_aborted(segment)
+        self._set_end_offset(last_offset + 1)
         log_append_time = max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
         return _new_tuple(Appended, (base_offset, last_offset, log_append_time, self.log_start_offset, False))
 
     def check_long(self, records: Buffer, header: BatchHeader | None, now_ms: int) -> Checked:
-        """`check` for a client's batch with which that takes long: to be called in another thread, which also writes what is
-        large. Raises: ApiError.
-        """
+        """Validate a client's batch in a worker thread, and write it to a file if it is large. Raise ApiError if invalid."""
         checked = check(records, header, self.rules, CLIENT, now_ms)
         _, size, _ = checked
         return checked if size < LARGE else BatchFile(checked).write(self.pool.files, self.path)
 
     def _append_file(self, file: BatchFile, records: Buffer, leader_epoch: int, now_ms: int) -> Appended:
-        """As `append`, of a client's batch that stands in a file."""
+        """Like `append`, for a client's batch that was already written to a file."""
         header = file.header
         if header.producer_id >= 0 and (earlier := self.producers.check(header)) is not None:
-            return self._answer_again(earlier)
+            return self._duplicate_result(earlier)
         offset = self.log_end_offset
         if leader_epoch != self.epochs.latest and leader_epoch >= 0:
             self.epochs.assign(leader_epoch, offset)
-        found = [(0, header._replace(base_offset=offset, partition_leader_epoch=leader_epoch))]
-        appended = self._append_run(records, found, now_ms, file)
+        batches = [(0, header._replace(base_offset=offset, partition_leader_epoch=leader_epoch))]
+        appended = self._append_batches(records, batches, now_ms, file)
         time = header.max_timestamp if self.rules.log_append_time else NO_TIMESTAMP
         return appended._replace(log_append_time_ms=time)
 
-    def _answer_again(self, earlier: AppendedBatch) -> Appended:
+    def _duplicate_result(self, earlier: AppendedBatch) -> Appended:
         first = earlier.last_offset - earlier.offset_delta
         return Appended(first, earlier.last_offset, earlier.timestamp, self.log_start_offset, True)
 
-    def _note_end(self, next_offset: int) -> None:
+    def _set_end_offset(self, next_offset: int) -> None:
         self.log_end_offset = next_offset
         self.producers.map_end = next_offset
 
-    def _note_aborted(self, segment: Segment) -> None:
-        """Transactions were aborted: readers that want only what was committed are told which."""
+    def _index_aborted(self, segment: Segment) -> None:
+        """Move newly aborted transactions from the producer state to the segment's transaction index."""
         if self.producers.aborted:
             segment.aborted.append(self.producers.aborted)
             self.producers.aborted.clear()
 
     def aborted_transactions(self, offset: int, upto_offset: int) -> list[tuple[int, int]]:
-        """(producer id, first offset) of aborted transactions that have records from `offset` to before `upto_offset`.
-
-        Raises: OSError.
-        """
-        found: list[tuple[int, int]] = []
+        """Return (producer ID, first offset) for the aborted transactions that overlap [`offset`, `upto_offset`)."""
+        aborted: list[tuple[int, int]] = []
         for segment in self.segments[max(bisect_right(self._bases, offset) - 1, 0) :]:
             for entry in segment.aborted:
                 if entry.last_offset >= offset and entry.first_offset < upto_offset:
-                    found.append((entry.producer_id, entry.first_offset))
+                    aborted.append((entry.producer_id, entry.first_offset))
                 if entry.last_stable_offset >= upto_offset:
-                    return found
-        return found
+                    return aborted
+        return aborted
 
     def append_as_follower(
         self, records: Buffer, now_ms: int, file: BatchFile | None = None
     ) -> Appended | None:
-        """Appends batches as a leader sent them: offsets and epochs stand in them. An incomplete last one is dropped.
+        """Append batches with the offsets and epochs that the leader assigned. Ignore an incomplete last batch.
 
-        file: what `write_run` gave for them a moment ago. Returns None if there is no whole batch. Raises: ApiError
-        CORRUPT_MESSAGE, INVALID_RECORD for what cannot follow; OSError.
+        `file` is the result of `write_large_batches`, if the caller has just written them. Return None if there is no
+        complete batch.
+
+        Raises:
+            ApiError: CORRUPT_MESSAGE, or INVALID_RECORD if the offsets are out of order.
         """
         if (
             file is not None
             and file.directory == self.path
             and file.header.base_offset >= self.log_end_offset
         ):
-            return self._append_run(records, file.found, now_ms, file)
-        found = check_run(records, self.log_end_offset)
-        return self._append_run(records, found, now_ms) if found else None
+            return self._append_batches(records, file.found, now_ms, file)
+        batches = check_run(records, self.log_end_offset)
+        return self._append_batches(records, batches, now_ms) if batches else None
 
     def write_run(self, records: Buffer, next_offset: int) -> BatchFile | None:
-        """Checks and writes what is to be appended as a follower at `next_offset`; to be called in another thread. None if
-        it cannot follow, which an append says.
+        """Validate and write, in a worker thread, batches that a follower will append at `next_offset`.
+
+        Return None if they are invalid. `append_as_follower` then raises the error.
         """
         with suppress(ApiError):
-            if found := check_run(records, next_offset):
-                (_, first), (last_position, last) = found[0], found[-1]
+            if batches := check_run(records, next_offset):
+                (_, first), (last_position, last) = batches[0], batches[-1]
                 size = last_position + last.size
                 file = BatchFile((first, size, [memoryview(records)[PREFIX_SIZE:size]]))
-                file.found = found
+                file.found = batches
                 return file.write(self.pool.files, self.path)
         return None
 
-    def _append_run(
+    def _append_batches(
         self,
         records: Buffer,
-        found: Sequence[tuple[int, BatchHeader]],
+        batches: Sequence[tuple[int, BatchHeader]],
         now_ms: int,
         file: BatchFile | None = None,
     ) -> Appended:
-        (_, first), (last_position, last) = found[0], found[-1]
+        (_, first), (last_position, last) = batches[0], batches[-1]
         size = last_position + last.size
-        newest = max(header.max_timestamp for _, header in found)
-        segment = self._segment_for(size, first.base_offset, last.last_offset, newest, now_ms)
+        max_timestamp = max(header.max_timestamp for _, header in batches)
+        segment = self._segment_for(size, first.base_offset, last.last_offset, max_timestamp, now_ms)
         if file is not None and segment.size:
             segment = self._roll_for(first.base_offset, last.last_offset, now_ms)
-        for _, header in found:
+        for _, header in batches:
             self.epochs.note(header.partition_leader_epoch, header.base_offset)
         try:
             self.epochs.save()
             if file is None:
-                segment.append([memoryview(records)[:size]], size, last.last_offset, newest)
+                segment.append([memoryview(records)[:size]], size, last.last_offset, max_timestamp)
             else:
                 prefix = PREFIX.pack(first.base_offset, first.batch_length, first.partition_leader_epoch)
-                segment.begin_with(file.path(), prefix, size, last.last_offset, newest)
+                segment.begin_with(file.path(), prefix, size, last.last_offset, max_timestamp)
                 self._directory_changed = True
         except OSError:
-            # Or a follower would claim to have records of them. The disk may be full; the next `save` writes it.
+            # Otherwise the follower would claim to have records in these epochs. If the disk is full, the next `save`
+            # writes the file.
             with suppress(OSError):
                 self.epochs.truncate_end(self.log_end_offset)
             raise
         self.log_end_offset = last.next_offset
-        for position, header in found:
+        for position, header in batches:
             self.producers.replay(header, memoryview(records)[position : position + header.size], now_ms)
-        self._note_aborted(segment)
-        self._note_end(last.next_offset)
+        self._index_aborted(segment)
+        self._set_end_offset(last.next_offset)
         return Appended(first.base_offset, last.last_offset, NO_TIMESTAMP, self.log_start_offset, False)
 
-    # rolling
+    # Rolling
 
     def _segment_for(
         self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int
     ) -> Segment:
-        """The segment that takes the next `size` bytes: the active one, or a new one if that is full or old enough."""
+        """Return the segment for the next `size` bytes, rolling first if the active one is full or too old."""
         active = self._active
         if self.failure is not None:
             raise self._refusal(self.failure)
@@ -278,17 +285,19 @@ class Log(SegmentedLog):
         return active
 
     def _roll_for(self, base_offset: int, last_offset: int, now_ms: int) -> Segment:
-        """A new segment for these offsets. It begins where the log ends, also where a leader's compaction has left a hole
-        before them: the write may fail, and the next leader may have records there. Only a hole that is too wide for an
-        index stays between the segments.
-        """
-        is_near = last_offset - self.log_end_offset <= MAX_RELATIVE
-        return self.roll(self.log_end_offset if is_near else base_offset, now_ms)
+        """Roll a new segment for these offsets.
 
-    # reading
+        It starts at the log end offset even if the leader's compaction left a gap before `base_offset`, because the
+        write may fail and the next leader may have records in that gap. Only a gap that is too wide for the index stays
+        between the segments.
+        """
+        fits_index = last_offset - self.log_end_offset <= MAX_RELATIVE
+        return self.roll(self.log_end_offset if fits_index else base_offset, now_ms)
+
+    # Reading
 
     def read(self, offset: int, max_bytes: int, upto_offset: int, min_one: bool = True) -> bytes:
-        """As `read_or_point`, with all bytes read. Raises: ApiError OFFSET_OUT_OF_RANGE; OSError."""
+        """Like `read_or_slice`, but always read the batches into memory."""
         return bytes(self.read_or_point(offset, max_bytes, upto_offset, min_one))
 
     def read_or_point(
@@ -299,26 +308,33 @@ class Log(SegmentedLog):
         min_one: bool = True,
         at_once: int | None = None,
     ) -> bytes | FileSlice:
-        """Whole batches from the one with `offset`, up to `max_bytes`, none that reaches `upto_offset`; b"" for none.
+        """Return complete batches from the one that contains `offset` on, or b"" if there are none.
 
-        They come from one segment, so a reader asks again behind the last. min_one: the first comes even if it is
-        larger than `max_bytes`. The first may begin before `offset`: readers skip those records. at_once: more bytes than
-        these come as a FileSlice, which the reader reads; None: never. Raises: ApiError OFFSET_OUT_OF_RANGE; OSError.
+        All come from one segment, so the reader has to call again for the next. The first batch may start before
+        `offset`, and readers skip those records.
+
+        Args:
+            upto_offset: Only batches that end before this offset are returned.
+            min_one: Return the first batch even if it exceeds `max_bytes`.
+            max_in_memory: Return a larger result as a `FileSlice`. None means no limit.
+
+        Raises:
+            ApiError: OFFSET_OUT_OF_RANGE.
         """
         log_end = self.log_end_offset
         if offset < self.log_start_offset or offset > log_end:
             raise ApiError(
                 ErrorCode.OFFSET_OUT_OF_RANGE,
-                f"offset {offset} is outside of {self.log_start_offset} to {log_end}",
+                f"offset {offset} is outside the log's range {self.log_start_offset} to {log_end}",
             )
         upto = min(upto_offset, log_end)
-        number = bisect_right(self._bases, offset) - 1
-        while offset < upto and number < len(self.segments):
-            segment = self.segments[number]
-            number += 1
+        index = bisect_right(self._bases, offset) - 1
+        while offset < upto and index < len(self.segments):
+            segment = self.segments[index]
+            index += 1
             end, end_offset = segment.size, upto
-            if number < len(self.segments) and self._bases[number] <= upto:
-                end_offset = self._bases[number]
+            if index < len(self.segments) and self._bases[index] <= upto:
+                end_offset = self._bases[index]
             elif upto < log_end:
                 end = self._position_of(segment, upto)
             data = segment.read(offset, max_bytes, end, end_offset, min_one, at_once)
@@ -328,57 +344,57 @@ class Log(SegmentedLog):
 
     @staticmethod
     def _position_of(segment: Segment, offset: int) -> int:
-        place = segment.locate(offset)
-        return segment.size if place is None else place.position
+        batch = segment.locate(offset)
+        return segment.size if batch is None else batch.position
 
     @property
     def size_bytes(self) -> int:
         return sum(segment.size for segment in self.segments)
 
-    # by time
+    # Timestamp and offset lookups
 
     def search_timestamp(self, timestamp: int) -> Search:
-        """For the first record at or after `timestamp` (ms), exact also inside compressed batches."""
+        """Start a search for the first record with a timestamp of at least `timestamp` (ms)."""
         start = self.log_start_offset
         segments = self.segments[bisect_right(self._bases, start) - 1 :]
         return Search(first_record_at(segments, timestamp, start))
 
     def search_max_timestamp(self) -> Search:
-        """For the record with the largest timestamp, the first of several; none if no record has one (KIP-734)."""
+        """Start a search for the first record with the largest timestamp (KIP-734)."""
         start = self.log_start_offset
         return Search(latest_record(self.segments[max(bisect_right(self._bases, start) - 1, 0) :], start))
 
     def earliest(self) -> TimestampOffset:
-        """The log's start, and the epoch that wrote it."""
+        """Return the log start offset and its leader epoch."""
         return TimestampOffset(
             NO_TIMESTAMP, self.log_start_offset, self.epochs.epoch_of(self.log_start_offset)
         )
 
     def latest(self) -> TimestampOffset:
-        """The log's end, and the latest epoch."""
+        """Return the log end offset and the latest leader epoch."""
         return TimestampOffset(NO_TIMESTAMP, self.log_end_offset, self.epochs.latest)
 
-    # leader epochs
+    # Leader epochs
 
     def assign_epoch(self, leader_epoch: int) -> None:
-        """A leader begins its epoch, before it appends anything. The file follows with the next flush."""
+        """Start a leader epoch at the log end offset, before the leader appends. The next flush writes the checkpoint."""
         self.epochs.begin(leader_epoch, self.log_end_offset)
 
     # partition.metadata
 
     @property
     def topic_id(self) -> bytes | None:
-        """The id of the topic that the log belongs to, 16 bytes; None if the directory does not say (before Kafka 2.8)."""
+        """The 16-byte topic ID from partition.metadata, or None if there is none (as before Kafka 2.8)."""
         if self._topic_id is None:
             self._topic_id = read_topic_id(self.pool.files, self.path)
         return self._topic_id
 
     def belongs_to(self, topic_id: bytes) -> bool:
-        """False if the directory says that it is another topic's."""
+        """Return False if partition.metadata names another topic."""
         return is_topic(self.topic_id, topic_id)
 
     def set_topic_id(self, topic_id: bytes) -> None:
-        """Writes partition.metadata."""
+        """Write the topic ID to partition.metadata."""
         write_topic_id(self.pool.files, self.path, topic_id)
         self._topic_id = topic_id
         self._directory_changed, self._is_id_durable = True, False

@@ -1,6 +1,7 @@
-"""One log directory: its lock, and whose it is.
+"""One log directory: its lock and its owner.
 
-meta.properties names the cluster and the broker. A directory of another one is refused before anything in it is changed.
+meta.properties names the cluster and the broker that own the directory. A broker rejects another's directory before it
+changes any data there.
 """
 
 from __future__ import annotations
@@ -28,49 +29,49 @@ class LogDir:
 
     path: str
     lock: FileLock
-    properties: dict[str, str] | None  # of meta.properties; None: there is none yet
+    properties: dict[str, str] | None  # from meta.properties; None if there is none yet
     checkpoints: Checkpoints
-    is_new: bool = False  # nobody had signed it at this start
-    formatted_for: str | None = None  # which cluster `format_log_dir` has named
-    clean: bool = False  # the last stop was clean, and so are the logs that rest since
-    copies: list[str] = field(default_factory=list)  # names of logs that were on their way here at the start
+    is_new: bool = False  # it had no owner at startup
+    formatted_for: str | None = None  # the cluster ID that `format_log_dir` wrote
+    clean: bool = False  # the last shutdown was clean, so its deferred logs need no recovery
+    copies: list[str] = field(default_factory=list)  # the names of the -future logs found at startup
     logs: dict[TopicPartition, Log] = field(default_factory=dict)
-    # End offsets of resting logs, since the start.
+    # The end offsets of the deferred logs that were recovered since startup.
     recovered: dict[TopicPartition, int] = field(default_factory=dict)
-    is_missing: bool = False  # it is not at its path, or another one is
-    is_in_place: bool = False  # the last run has noted itself in this very directory
-    ignores_case: bool = False  # its file system takes `Events-0` and `events-0` for one name
+    is_missing: bool = False  # its path is gone, or now leads to another directory
+    is_in_place: bool = False  # the last run used this very directory, not a copy of it
+    ignores_case: bool = False  # its file system treats `Events-0` and `events-0` as one name
 
 
 class FailedLogDir(StartError):
-    """The system refuses to read or write there."""
+    """The operating system cannot read or write a log directory."""
 
 
 def open_log_dir(files: Files, path: str) -> LogDir:
-    """Makes a missing directory, locks it, and reads whose it is. Raises: StartError."""
+    """Create the directory if necessary, lock it, and read its owner. Raise StartError on failure."""
     check_place(files, path)
     try:
         files.mkdir(path)
         lock = files.lock(f"{path}/{LOCK}")
     except OSError as error:
-        if error.errno in OUT_OF_DESCRIPTORS:  # nothing is wrong with the directory
+        if error.errno in OUT_OF_DESCRIPTORS:  # the directory itself is fine
             raise StartError(f"log.dirs={path}: {error}", ExitCode.IOERR) from None
-        fix = "give a directory that this user may write to"
+        fix = "use a directory that this user can write to"
         if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO):
-            fix = "mend that, or give another directory"
+            fix = "fix that, or use another directory"
         raise FailedLogDir(
             f"log.dirs={path}: cannot be used ({error.strerror}); {fix}",
             ExitCode.NOPERM,
         ) from None
     if lock is None:
         raise StartError(
-            f"log.dirs={path}: another broker uses this directory; stop it, or give another directory",
+            f"log.dirs={path}: another broker uses this directory; stop it, or use another directory",
             ExitCode.TEMPFAIL,
         )
     try:
         properties = read_meta_properties(files, path)
-        wanted = formatted_for(properties)
-        if wanted is not None:
+        formatted_id = formatted_for(properties)
+        if formatted_id is not None:
             properties = None
         checkpoints = Checkpoints(files, path)
         return LogDir(
@@ -79,7 +80,7 @@ def open_log_dir(files: Files, path: str) -> LogDir:
             properties,
             checkpoints,
             is_new=properties is None,
-            formatted_for=wanted,
+            formatted_for=formatted_id,
             ignores_case=files.exists(f"{path}/{LOCK.upper()}"),
         )
     except BaseException:
@@ -88,15 +89,17 @@ def open_log_dir(files: Files, path: str) -> LogDir:
 
 
 def check_place(files: Files, path: str) -> None:
-    """`--data-dir D` keeps its logs in D/log. Where D has logs itself, they would be passed over, and Kafka would not start
-    there any more. Raises: StartError.
+    """Raise StartError if `path` would be a new directory inside an existing log directory.
+
+    `--data-dir D` keeps its logs in D/log. If D has logs itself, they would be ignored, and Kafka would no longer start
+    in D.
     """
-    above = os.path.dirname(path)
-    if files.exists(f"{above}/{META_PROPERTIES}") and not files.exists(path):
+    parent = os.path.dirname(path)
+    if files.exists(f"{parent}/{META_PROPERTIES}") and not files.exists(path):
         raise StartError(
-            f"{above} holds the logs of a broker, and {path} would be a new directory among them; to go on with these logs "
-            f"give --config with that broker's server.properties, or --set log.dirs={above} and no --data-dir; to begin "
-            "anew give another directory",
+            f"{parent} holds the logs of a broker, and {path} would be a new directory among them; to use these logs, "
+            f"pass --config with that broker's server.properties, or --set log.dirs={parent} without --data-dir; to start "
+            "empty, use another directory",
             ExitCode.CONFIG,
         )
 
@@ -106,10 +109,7 @@ def log_path(directory: LogDir, key: TopicPartition) -> str:
 
 
 def read_meta_properties(files: Files, path: str) -> dict[str, str] | None:
-    """meta.properties of a log directory, None if there is none; empty if it makes no sense.
-
-    Raises: StartError.
-    """
+    """Return the contents of meta.properties: None if it is missing, and an empty dict if it is corrupt."""
     try:
         return parse_properties(files.read(f"{path}/{META_PROPERTIES}").decode())
     except FileNotFoundError:
@@ -123,54 +123,55 @@ def read_meta_properties(files: Files, path: str) -> dict[str, str] | None:
 
 
 def format_log_dir(files: Files, path: str, cluster_id: str) -> None:
-    """A cluster that begins with this directory gets that id. No broker has signed it yet. Raises: StartError."""
+    """Write a meta.properties without a broker ID, so that a new cluster that starts here gets `cluster_id`."""
     with start_errors(path):
         files.mkdir(path)
         files.atomic_write(f"{path}/{META_PROPERTIES}", f"#\ncluster.id={cluster_id}\nversion=0\n".encode())
 
 
 def formatted_for(properties: dict[str, str] | None) -> str | None:
-    """Which cluster `format_log_dir` has named, until a broker signs the directory."""
+    """Return the cluster ID that `format_log_dir` wrote, or None once a broker owns the directory."""
     if properties is None or properties.get("version") != "0" or "broker.id" in properties:
         return None
     return properties.get("cluster.id")
 
 
 def check_owner(path: str, properties: dict[str, str] | None, broker_id: int, cluster_id: str) -> None:
-    """Raises: StartError if meta.properties names another cluster, another broker, or KRaft's format."""
+    """Raise StartError if meta.properties is corrupt, is in KRaft format, or names another cluster or broker."""
     if properties is None:
         return
     version = properties.get("version")
     if version is None:
         raise StartError(
             f"log.dirs={path}: {META_PROPERTIES} is damaged; remove it if these are the logs of broker {broker_id}, and the "
-            "next start writes it anew",
+            "next startup will recreate it",
             ExitCode.CONFIG,
         )
     if version != "0":
         raise StartError(
-            f"log.dirs={path}: {META_PROPERTIES} has version {version}, and a broker with ZooKeeper's metadata has 0 "
-            "(1 is KRaft's); give another directory",
+            f"log.dirs={path}: {META_PROPERTIES} has version {version}, but only version 0 (ZooKeeper mode) is supported "
+            "and version 1 is KRaft's; use another directory",
             ExitCode.CONFIG,
         )
-    theirs = properties.get("cluster.id")
-    if theirs is not None and theirs != cluster_id:
+    stored_cluster = properties.get("cluster.id")
+    if stored_cluster is not None and stored_cluster != cluster_id:
         raise StartError(
-            f"log.dirs={path}: belongs to cluster {theirs}, and this is {cluster_id}; give the directory that belongs to "
-            f"this cluster's store, or remove {META_PROPERTIES} if the data is to be adopted",
+            f"log.dirs={path}: belongs to cluster {stored_cluster}, but this is cluster {cluster_id}; use the "
+            f"directory that belongs to this cluster's metadata store, or remove {META_PROPERTIES} to adopt the data",
             ExitCode.CONFIG,
         )
-    number = properties.get("broker.id")
-    if number is not None and number != str(broker_id):
+    stored_id = properties.get("broker.id")
+    if stored_id is not None and stored_id != str(broker_id):
         raise StartError(
-            f"broker.id={broker_id}: {path} belongs to broker {number}; set broker.id={number} or give another directory",
+            f"broker.id={broker_id}: {path} belongs to broker {stored_id}; set broker.id={stored_id} or use another "
+            "directory",
             ExitCode.CONFIG,
         )
 
 
 @contextmanager
 def start_errors(path: str) -> Iterator[None]:
-    """An OSError becomes the one line with which a broker does not start."""
+    """Convert an OSError into a StartError that names the log directory."""
     try:
         yield
     except OSError as error:

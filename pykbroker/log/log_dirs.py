@@ -1,25 +1,25 @@
-"""The log directories of a broker from start to stop: who owns them, and what stands beside the logs for the next start.
+"""A broker's log directories from startup to shutdown. Kafka counterpart: LogManager.
 
-    .lock                             held while a broker runs, by fcntl as Kafka's is
-    meta.properties                   which broker of which cluster the directory belongs to (version 0)
-    .kafka_cleanshutdown              the last stop was clean; removed while a broker runs
-    recovery-point-offset-checkpoint  up to where each log was flushed
-    log-start-offset-checkpoint       where logs begin that lost records at their start
+    .lock                             locked with fcntl while a broker runs, as in Kafka
+    meta.properties                   the broker and cluster that own the directory (version 0)
+    .kafka_cleanshutdown              the last shutdown was clean; removed while a broker runs
+    recovery-point-offset-checkpoint  the offset up to which each log is flushed
+    log-start-offset-checkpoint       log start offsets that are above the base offset of the first segment
     replication-offset-checkpoint     high watermarks
-    cleaner-offset-checkpoint         up to where logs were compacted
-    recovered-offset-checkpoint       where logs end that need no recovery, although the last stop was not clean (ours)
-    pykbroker.run                     the number of the run that used it last, of a broker in a cluster (ours;
-    replaced_disks.py)
-    <topic>-<partition>/              a log; log_names.py says what else stands beside it
+    cleaner-offset-checkpoint         the offset up to which each log is compacted
+    recovered-offset-checkpoint       end offsets of logs that need no recovery despite an unclean shutdown (pykbroker only)
+    pykbroker.run                     the last run that used the directory (pykbroker only; replaced_disks.py)
+    <topic>-<partition>/              a log; log_names.py lists the other subdirectories
 
-Everything is as Kafka 3.9 with ZooKeeper leaves it and takes it. What cannot be a broker's directory (another cluster's, one
-in KRaft's format, a new one with foreign directories in it) is refused with a StartError before anything in it is changed.
+The layout is that of Kafka 3.9 in ZooKeeper mode, and either broker can start from the other's files. The lifecycle is
+`LogManager.open` (lock, read the owner), `identify` (check broker and cluster), `load`, and finally `close`.
 
-A start opens no log (broker_logs.py has those that rest, and opens, makes and deletes them). What the checkpoints say of a
-resting log stays as it is. A directory is marked as left cleanly only if none rests in it that has to be recovered.
+Invariants:
 
-The order at start is: `LogDirs.open` (lock, read whose they are), `identify` (agree on broker and cluster), `load`;
-at the end `close`.
+1. A directory that cannot be this broker's raises StartError before its data is changed. That is one of another cluster
+   or broker, one in KRaft format, or a new one with unknown subdirectories.
+2. Startup opens no logs (broker_logs.py), and a deferred log keeps its checkpoint entries.
+3. A directory gets the clean shutdown file only if none of its deferred logs still needs recovery.
 """
 
 from __future__ import annotations
@@ -58,53 +58,55 @@ logger = get_logger(__name__)
 
 
 class LogDirs(BrokerLogs):
-    """All log directories, with the logs in them."""
+    """All log directories and the logs in them."""
 
     def __init__(self, files: Files, pool: FilePool, dirs: list[LogDir]) -> None:
-        """For `open`."""
+        """Use `LogManager.open` to create an instance."""
         super().__init__(files, pool, dirs)
         self._loaded = False
-        self.failed: Sequence[FailedLogDir] = ()  # directories that could not be used at this start
+        self.failed: Sequence[FailedLogDir] = ()  # directories that were unusable at startup
 
-    # start
+    # Startup
 
     @classmethod
     def open(
         cls, files: Files, paths: Iterable[str], most_files: int = 4096, may_lack: bool = False
     ) -> LogDirs:
-        """Makes missing directories, locks all, and reads whose they are. most_files: that the process may have open.
-        may_lack: others have replicas of what is on a disk that has failed, so one that works is enough.
+        """Create missing directories, lock all of them, and read their owners. Raise StartError on failure.
 
-        Raises: StartError.
+        Args:
+            max_open_files: The process's limit on open files.
+            tolerate_failed: Other brokers have replicas of the logs on a failed disk, so one working directory is
+                enough.
         """
-        found: list[LogDir] = []
+        opened: list[LogDir] = []
         failed: list[FailedLogDir] = []
         seen: set[str] = set()
         try:
             for path in paths:
                 real = os.path.realpath(path)
                 if real in seen:
-                    raise StartError(f"log.dirs names {path} twice", ExitCode.CONFIG)
+                    raise StartError(f"log.dirs lists {path} twice", ExitCode.CONFIG)
                 seen.add(real)
                 try:
-                    found.append(open_log_dir(files, path))
+                    opened.append(open_log_dir(files, path))
                 except FailedLogDir as error:
                     failed.append(error)
-            if failed and not (found and may_lack):
+            if failed and not (opened and may_lack):
                 raise failed[0]
         except BaseException:
-            for directory in found:
+            for directory in opened:
                 directory.lock.release()
             raise
-        made = cls(files, FilePool.of_process(files, most_files), found)
-        made.failed = failed
+        manager = cls(files, FilePool.of_process(files, most_files), opened)
+        manager.failed = failed
         for each in failed:
-            logger.error("%s. This broker goes on without it", each)
-        return made
+            logger.error("Starting without a failed log directory: %s", each)
+        return manager
 
     @property
     def cluster_id(self) -> str | None:
-        """The cluster that the directories say they belong to, None if they are new."""
+        """The cluster ID in meta.properties, or None if all directories are new."""
         for directory in self.dirs:
             if directory.properties is not None and "cluster.id" in directory.properties:
                 return directory.properties["cluster.id"]
@@ -112,7 +114,7 @@ class LogDirs(BrokerLogs):
 
     @property
     def formatted_for(self) -> str | None:
-        """The id of a cluster that begins with new directories, where `kafka-storage format` has named one."""
+        """The cluster ID that `kafka-storage format` gave to new directories, if any."""
         return next((each.formatted_for for each in self.dirs if each.formatted_for), None)
 
     @property
@@ -121,14 +123,14 @@ class LogDirs(BrokerLogs):
 
     @property
     def signed_paths(self) -> list[str]:
-        """Of the directories that say that they belong to that cluster. Another one ends the start (`identify`)."""
+        """The paths of the directories whose meta.properties names `cluster_id`. `identify` rejects any other cluster."""
         cluster_id = self.cluster_id
-        signed = ((each.path, (each.properties or {}).get("cluster.id")) for each in self.dirs)
-        return [path for path, theirs in signed if theirs is not None and theirs == cluster_id]
+        owners = ((each.path, (each.properties or {}).get("cluster.id")) for each in self.dirs)
+        return [path for path, stored_id in owners if stored_id is not None and stored_id == cluster_id]
 
     @property
     def left_cleanly(self) -> bool:
-        """Before `load`: whether the last stop was clean, or there was none."""
+        """Whether the last shutdown was clean, or this is the first startup. Valid only before `load`."""
         return all(
             directory.properties is None or self.files.exists(f"{directory.path}/{CLEAN_SHUTDOWN}")
             for directory in self.dirs
@@ -136,13 +138,14 @@ class LogDirs(BrokerLogs):
 
     @property
     def has_new(self) -> bool:
-        """Whether nobody had signed some directory at this start."""
+        """Whether any directory had no owner at startup."""
         return any(directory.is_new for directory in self.dirs)
 
     def identify(self, broker_id: int, cluster_id: str) -> None:
-        """Makes sure that every directory is of this broker and cluster, then signs the new ones.
+        """Check that every directory belongs to this broker and cluster, then write meta.properties to the new ones.
 
-        Raises: StartError.
+        Raises:
+            StartError: A directory has another owner, or cannot be used.
         """
         for directory in self.dirs:
             check_owner(directory.path, directory.properties, broker_id, cluster_id)
@@ -156,65 +159,66 @@ class LogDirs(BrokerLogs):
                     directory.properties = read_meta_properties(self.files, directory.path)
 
     def _check_entries(self, directory: LogDir) -> None:
-        """Foreign directories tell that a new path was given by mistake; in one of ours they are only in the way."""
+        """Reject unknown subdirectories in a new log directory, whose path is probably a mistake. In our own, only warn."""
         path = directory.path
         for name, is_directory in self.files.listdir(path):
             if not is_directory or is_known(name):
                 continue
             if directory.properties is None:
                 raise StartError(
-                    f"log.dirs={path}: holds the directory {name}, which is no topic's; give a directory of its own",
+                    f"log.dirs={path}: contains the directory {name}, which is not a log; use a dedicated directory",
                     ExitCode.CONFIG,
                 )
-            logger.warning("%s/%s is no topic's directory, and is left alone", path, name)
+            logger.warning("Ignoring %s/%s: it is not a partition's log directory", path, name)
 
     def load(self) -> None:
-        """Finds every log. Raises: StartError when a directory as a whole cannot be used."""
+        """Find all logs and register them as deferred. Raise StartError if an entire directory is unusable."""
         for directory in self.dirs:
             with start_errors(directory.path):
-                for key in self._begin(directory):
+                for key in self._load_directory(directory):
                     self.resting.setdefault(key, []).append(directory)
         self._loaded = True
 
     def recovery_jobs(self) -> list[RecoveryJob]:
-        """One for each resting log of which a crash left much to look at. It only reads, and may run in another thread
-        before anything else happens to the logs.
+        """Return a job for each deferred log that needs a long recovery scan.
+
+        This only reads, so it may run in a worker thread as long as nothing else uses the logs yet.
         """
         jobs: list[RecoveryJob] = []
         for key, (directory, *others) in list(self.resting.items()):
             checkpoints, path = directory.checkpoints, log_path(directory, key)
-            ends_at = checkpoints.recovered.offsets.get(key, 0)
+            recovered_end = checkpoints.recovered.offsets.get(key, 0)
             point = checkpoints.recovery_points.offsets.get(key, 0)
             if directory.clean or others:
                 continue
             try:
                 size = bytes_to_scan(self.files, path, point)
             except OSError:
-                continue  # who asks for it is told
+                continue  # the first use of the log reports the error
             if size >= LARGE_BYTES:
                 start = checkpoints.log_starts.offsets.get(key, 0)
-                was_recovered = ends_at > 0 and ends_at >= point  # by a start that did not come to its end
+                was_recovered = recovered_end > 0 and recovered_end >= point  # by an interrupted startup
                 jobs.append(
-                    RecoveryJob(self.files, key, path, max(point, ends_at), start, was_recovered, size)
+                    RecoveryJob(self.files, key, path, max(point, recovered_end), start, was_recovered, size)
                 )
         return jobs
 
     def note_recovered(self, key: TopicPartition, end_offset: int) -> None:
-        """A job is done: the log rests as a clean stop leaves it."""
+        """Record that a job has recovered a deferred log, which is now in the same state as after a clean shutdown."""
         if key in self.resting:
             self.resting[key][0].recovered[key] = end_offset
 
-    def _begin(self, directory: LogDir) -> list[TopicPartition]:
-        """Reads what the last run noted; returns the logs in the directory. Raises: OSError."""
+    def _load_directory(self, directory: LogDir) -> list[TopicPartition]:
+        """Read the directory's checkpoints, remove its clean shutdown file, and return the partitions in it."""
         path = directory.path
         directory.clean = self.files.exists(f"{path}/{CLEAN_SHUTDOWN}")
         if directory.clean:
-            # Gone before anything is opened: a crash while loading is a crash.
+            # Remove it before any log is opened, so that a crash during loading counts as unclean.
             self.files.unlink(f"{path}/{CLEAN_SHUTDOWN}")
             self.files.sync_directory(path)
         checkpoints = directory.checkpoints
         if not checkpoints.recovery_points.load():
-            directory.clean = False  # nothing is taken for flushed
+            directory.clean = False  # no record counts as flushed
         for file in (checkpoints.log_starts, checkpoints.high_watermarks, checkpoints.cleaned_upto):
             file.load()
         checkpoints.recovered.load()
@@ -224,58 +228,64 @@ class LogDirs(BrokerLogs):
         return [key for key in map(parse_log_name, names) if key is not None]
 
     def sync_names(self) -> None:
-        """Returns when the names of logs are durable; may run in another thread. Raises: OSError."""
+        """Sync the log directories, so that the names of their logs are durable. This may run in a worker thread."""
         for directory in self.dirs:
             self.files.sync_directory(directory.path)
 
-    # checkpoints
+    # Checkpoints
 
     def begin_checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> CheckpointJob:
-        """A job that writes what is known of the logs for the next start, but for directories that are missing.
-        high_watermarks: None leaves them.
+        """Return a job that writes the checkpoints of all directories that are not missing.
+
+        If `high_watermarks` is None, their checkpoint stays unchanged.
         """
-        there = [each for each in self.dirs if not each.is_missing]
+        present = [each for each in self.dirs if not each.is_missing]
         return CheckpointJob(
-            content for directory in there for content in self._content(directory, high_watermarks)
+            content
+            for directory in present
+            for content in self._checkpoint_contents(directory, high_watermarks)
         )
 
-    def _content(
+    def _checkpoint_contents(
         self, directory: LogDir, high_watermarks: dict[TopicPartition, int] | None
     ) -> Iterator[tuple[OffsetsFile, dict[TopicPartition, int]]]:
         logs, checkpoints = directory.logs, directory.checkpoints
         points = {key: log.recovery_point for key, log in logs.items()}
-        resting = self._kept(checkpoints.recovery_points, self.resting) | directory.recovered
+        resting = self._entries_for(checkpoints.recovery_points, self.resting) | directory.recovered
         yield checkpoints.recovery_points, resting | points
-        yield checkpoints.recovered, self._kept(checkpoints.recovered, self.resting) | directory.recovered
+        yield (
+            checkpoints.recovered,
+            self._entries_for(checkpoints.recovered, self.resting) | directory.recovered,
+        )
         starts = {
             key: log.log_start_offset
             for key, log in logs.items()
             if log.log_start_offset > log.segments[0].base_offset
         }
-        asleep = {**self.resting, **self.unopened}
-        yield checkpoints.log_starts, self._kept(checkpoints.log_starts, asleep) | starts
+        closed = {**self.resting, **self.unopened}
+        yield checkpoints.log_starts, self._entries_for(checkpoints.log_starts, closed) | starts
         cleaned = {key: log.cleaned_upto for key, log in logs.items() if log.cleaned_upto}
-        yield checkpoints.cleaned_upto, self._kept(checkpoints.cleaned_upto, asleep) | cleaned
+        yield checkpoints.cleaned_upto, self._entries_for(checkpoints.cleaned_upto, closed) | cleaned
         if high_watermarks is not None:
-            mine = {key: offset for key, offset in high_watermarks.items() if key in logs}
-            # A log that nobody serves now keeps what was known of it.
+            current = {key: offset for key, offset in high_watermarks.items() if key in logs}
+            # A log without an active replica keeps its last high watermark.
             yield (
                 checkpoints.high_watermarks,
-                self._kept(checkpoints.high_watermarks, {**asleep, **logs}) | mine,
+                self._entries_for(checkpoints.high_watermarks, {**closed, **logs}) | current,
             )
 
     @staticmethod
-    def _kept(file: OffsetsFile, asleep: Container[TopicPartition]) -> dict[TopicPartition, int]:
-        """What a file says of logs that are not open."""
-        return {key: offset for key, offset in file.offsets.items() if key in asleep}
+    def _entries_for(file: OffsetsFile, keys: Container[TopicPartition]) -> dict[TopicPartition, int]:
+        """Return the checkpoint's current entries for `keys`."""
+        return {key: offset for key, offset in file.offsets.items() if key in keys}
 
     def checkpoint(self, high_watermarks: dict[TopicPartition, int] | None = None) -> None:
-        """The whole job at once. Raises: OSError."""
+        """Write the checkpoints in the calling thread."""
         job = self.begin_checkpoint(high_watermarks)
         job.run()
         job.end()
 
-    # end
+    # Shutdown
 
     def close(
         self,
@@ -283,10 +293,7 @@ class LogDirs(BrokerLogs):
         high_watermarks: dict[TopicPartition, int] | None = None,
         run_all: RunAll = run_one_by_one,
     ) -> list[OSError]:
-        """Flushes and closes all logs; marks directories where nothing failed as left cleanly. Returns the failures.
-
-        run_all: waits for the disk for many logs, maybe for all at once.
-        """
+        """Flush and close all logs, and return the errors. Directories without errors get the clean shutdown file."""
         failures: list[OSError] = []
         clean: list[LogDir] = []
         for directory in self.dirs:
@@ -295,7 +302,7 @@ class LogDirs(BrokerLogs):
             is_clean = not failed and not directory.is_missing and not self._awaits_recovery(directory)
             if is_clean and self._loaded:
                 clean.append(directory)
-            else:  # those that were closed well need no recovery for the sake of the others
+            else:  # logs that closed cleanly need no recovery just because others do
                 directory.recovered |= {
                     key: log.log_end_offset for key, log in directory.logs.items() if log.failure is None
                 }
@@ -312,16 +319,17 @@ class LogDirs(BrokerLogs):
 
     def _awaits_recovery(self, directory: LogDir) -> bool:
         return not directory.clean and any(
-            directory in holding and key not in directory.recovered for key, holding in self.resting.items()
+            directory in locations and key not in directory.recovered
+            for key, locations in self.resting.items()
         )
 
     @property
     def awaits_recovery(self) -> bool:
-        """Whether logs rest that were not left cleanly."""
+        """Whether any deferred log still needs recovery."""
         return any(map(self._awaits_recovery, self.dirs))
 
     def abandon(self) -> None:
-        """Closes files and gives the locks back, and writes nothing: what a crash leaves."""
+        """Close the files and release the locks without writing anything, as a crash would."""
         for log in self.logs.values():
             log.abandon()
         for directory in self.dirs:

@@ -3,8 +3,10 @@
 Invariants between operations:
 
 1. `segments` is not empty and is sorted by base offset. `_bases` has the same base offsets, and `_active` is the last
-segment. 2. `log_start_offset` and `recovery_point` are at most `log_end_offset`. 3. Once `failure` is set, the contents of
-the disk are unknown, and the log rejects appends until it is reopened.
+   segment.
+2. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
+3. While `failure` is set, the contents of the disk are unknown, and the log rejects appends. It normally has to be
+   reopened.
 """
 
 from __future__ import annotations
@@ -54,9 +56,8 @@ class LogState:
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
         self.cuts = 0  # the number of truncations since then
         self.cleaned_upto = 0  # compaction has processed all offsets below this
-        self.aside: list[
-            str
-        ] = []  # files that left the log; the caller that takes them, or the next start, deletes them
+        # Files that have left the log. The caller that takes this list deletes them, or else the next startup does.
+        self.aside: list[str] = []
         self._exchange: SegmentSwap | None = None  # an unfinished replacement of compacted segments
 
         # Durability (flush.py)
@@ -102,4 +103,4 @@ class LogState:
             self._roll_after_ms -= zlib.crc32(name.encode()) % min(jitter, self._roll_after_ms + 1)
 
     def _refusal(self, failure: OSError) -> OSError:
-        return OSError(errno.EIO, f"the disk failed earlier: {failure}", self.path)
+        return OSError(errno.EIO, f"the log is offline after an earlier disk error: {failure}", self.path)

@@ -1,13 +1,14 @@
-"""How a log comes to stand in another directory of its broker, and what a stop in the middle leaves (KIP-113).
+"""The switch to the future log at the end of a log directory move, and its crash recovery (KIP-113).
 
-The copy has a name of its own, which says what it is, until it has everything. Then the first one is renamed to one that is
-to be removed, and the copy takes its name. So at every moment a start finds one of three things:
+The future log has the suffix -future until it has caught up. Then the current log is renamed to -delete, and the future
+log takes its name. So startup always finds one of three states:
 
-    the log, and a copy          the move was under way: it begins anew
-    a copy alone                 the log had been renamed: the copy has everything, and is the log
-    the log alone                it is done, or never began
+    both logs                    the move was in progress, and starts again
+    only the future log          the current log was already renamed, so the future log is complete and replaces it
+    only the current log         the move has finished, or never started
 
-Where a long name was cut short, partition.metadata says whose copy it is. (Kafka: LogManager.replaceCurrentWithFutureLog)
+If a long name was shortened, partition.metadata identifies the topic. Kafka counterpart:
+LogManager.replaceCurrentWithFutureLog.
 """
 
 from __future__ import annotations
@@ -33,46 +34,47 @@ COPY = re.compile(r"(?P<topic>.*)-(?P<partition>\d{1,10})\.[0-9a-f]+-future")
 
 
 class Nameless(OSError):
-    """Why a log takes nothing until `take_back` has gone well."""
+    """The reason why a log rejects appends until `roll_back` has succeeded."""
 
 
 def begin(dirs: LogDirs, log: Log, to: LogDir, unique: bytes, now_ms: int) -> Move:
-    """unique: random bytes for the name. Raises: OSError."""
+    """Start a move. `unique` are 16 random bytes for the future log's name."""
     if not dirs.is_there(to):
-        raise OSError(errno.ENOENT, "it was moved or unmounted", to.path)
+        raise OSError(errno.ENOENT, "the log directory was moved or unmounted", to.path)
     move = dirs.moves[log.topic, log.partition] = Move(dirs.files, dirs.pool, log, to, unique, now_ms)
     return move
 
 
 def interrupt(dirs: LogDirs, move: Move) -> None:
-    """The broker stops; the next start goes on."""
+    """Stop a move at shutdown. The next startup resumes it."""
     dirs.moves.pop((move.log.topic, move.log.partition), None)
     move.copy.abandon()
 
 
 def give_up(dirs: LogDirs, move: Move) -> None:
-    """The log stays where it is, if it has its name."""
+    """Cancel a move, and delete the future log unless the current log has lost its name."""
     interrupt(dirs, move)
     if move.log_is_at is None:
         dirs.doomed.append(move.copy.path)
 
 
 def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
-    """The copy, which has everything, is the log from now on. Returns it, opened in its place.
+    """Replace the current log with the future log, which must have caught up. Return it, reopened under its final name.
 
-    Raises: OSError; then the first one stays the log, once `take_back` has gone well.
+    Raises:
+        OSError: The current log stays in use, once `roll_back` has succeeded.
     """
-    old, copy, to = move.log, move.copy, move.to
+    old, future_log, to = move.log, move.copy, move.to
     key = old.topic, old.partition
-    copy.advance_start(old.log_start_offset)
-    copy.end_close(copy.begin_close())  # not made durable: the recovery point says how far it is
-    dirs.bound(key, copy.recovery_point)
-    path, doomed = log_path(to, key), marked_path(old.path, unique, DELETE)
-    move_directory(dirs.files, old.path, doomed)
+    future_log.advance_start(old.log_start_offset)
+    future_log.end_close(future_log.begin_close())  # not synced: the recovery point says how much is durable
+    dirs.bound(key, future_log.recovery_point)
+    path, renamed_path = log_path(to, key), marked_path(old.path, unique, DELETE)
+    move_directory(dirs.files, old.path, renamed_path)
     with ExitStack() as undo:
-        move.log_is_at = doomed
+        move.log_is_at = renamed_path
         undo.callback(take_back, dirs, move)
-        dirs.files.rename(copy.path, path)
+        dirs.files.rename(future_log.path, path)
         new = Log.open(
             dirs.files,
             path,
@@ -80,25 +82,27 @@ def replace(dirs: LogDirs, move: Move, unique: bytes, now_ms: int) -> Log:
             old.settings,
             now_ms,
             pool=dirs.pool,
-            recovery_point=copy.recovery_point,
+            recovery_point=future_log.recovery_point,
             log_start_offset=old.log_start_offset,
             clean=True,
         )
         undo.pop_all()
     move.log_is_at = None
-    new.cuts = old.cuts  # it is the same log for who waits for its records
+    new.cuts = old.cuts  # for requests that wait for its records, it is the same log
     del dirs.moves[key]
     old.abandon()
     for directory in dirs.dirs:
         directory.logs.pop(key, None)
-    dirs.doomed.append(doomed)
+    dirs.doomed.append(renamed_path)
     to.logs[key] = dirs.logs[key] = new
     return new
 
 
 def take_back(dirs: LogDirs, move: Move) -> None:
-    """After `replace` has failed, both get their former names. For as long as the disk refuses that, a start would remove
-    the first one. So the copy must stay, and nothing may be appended that it lacks.
+    """Give both logs their former names back after a failed switch.
+
+    As long as the disk refuses, a startup would delete the current log. So the future log must stay, and the current
+    log must reject appends, which the future log would lack.
     """
     old = move.log
     assert move.log_is_at is not None
@@ -108,8 +112,10 @@ def take_back(dirs: LogDirs, move: Move) -> None:
         dirs.files.rename(move.log_is_at, old.path)
     except OSError as error:
         if old.failure is None:
-            old.failure = Nameless(error.errno, f"it cannot get its name back: {error.strerror}", old.path)
-            logger.error("a log takes no records for now: %s", old.failure)
+            old.failure = Nameless(error.errno, f"cannot restore the log's name: {error.strerror}", old.path)
+            logger.error(
+                "Rejecting appends until a failed log directory move is rolled back: %s", old.failure
+            )
     else:
         move.log_is_at = None
         if isinstance(old.failure, Nameless):
@@ -117,8 +123,9 @@ def take_back(dirs: LogDirs, move: Move) -> None:
 
 
 def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
-    """After `LogDirs.load`: what the last run was moving, and where to. name_of: a topic by its id; what no topic is known
-    of stays as it is, unless it is empty. Raises: StartError.
+    """Return the destination of each move that the last run left unfinished. Call this after `LogManager.load`.
+
+    `name_of` returns a topic's name by ID. A future log whose topic is unknown is left alone, unless it is empty.
     """
     unfinished: dict[TopicPartition, LogDir] = {}
     for to in dirs.dirs:
@@ -132,7 +139,7 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                     topic_id = read_topic_id(dirs.files, path)
                 topic = None if topic_id is None else name_of(topic_id)
             if topic is None:
-                if dirs.holds_nothing(path):  # the last run ended before it wrote the id
+                if dirs.holds_nothing(path):  # the last run ended before it wrote the topic ID
                     dirs.doomed.append(path)
                 continue
             key = topic, int(match["partition"])
@@ -140,7 +147,7 @@ def resume(dirs: LogDirs, name_of: Callable[[bytes], str | None]) -> dict[TopicP
                 dirs.doomed.append(path)
                 unfinished[key] = to
                 continue
-            # Without it the partition would get an empty log, which would count.
+            # Startup must fail if this does, or the partition would get a new, empty log.
             with start_errors(to.path), waiting_for_others():
                 dirs.files.rename(path, log_path(to, key))
             dirs.resting[key] = [to]

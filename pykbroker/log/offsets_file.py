@@ -1,15 +1,15 @@
-"""The checkpoint files of a log directory: an offset for each log, replaced now and then while the logs go on.
+"""The checkpoint files of a log directory, which store one offset per log. Kafka counterpart: OffsetCheckpointFile.
 
-Theory of operation. The disk is slow and the logs are not to wait, so files are replaced in three steps: `begin` takes the
-offsets as they are, `CheckpointJob.run` writes them beside the files and waits for the disk in another thread, `end` gives
-them the files' names.
+The logs must not wait for the disk, so a checkpoint is replaced in three steps: `begin` captures the offsets,
+`CheckpointJob.run` writes and syncs a temporary file in a worker thread, and `end` renames it.
 
-An entry names a log by topic and partition, and nothing says which topic of that name it means. So before a log is made
-anew, or appended to after it was cut, `bound` takes back what the files say above its end: otherwise the next start believes
-that the new records were flushed where the old ones were, or that the log begins where the old one began. `bound` writes at
-once and does not wait for the disk. A journaling file system keeps the order of names, so who finds the new log's files
-also finds a checkpoint without the old entry, whole or cut off; one that is cut off counts as none. Content that was begun
-before, and has the entry, does not get the name.
+An entry has only a topic name and a partition, so it could outlive the records that it describes. The next startup
+would then treat new records as flushed, or apply the old log start offset to them. These rules prevent that:
+
+1. Before a log is recreated, or appended to after a truncation, `cap` lowers its entries to the new end offset.
+2. `cap` writes immediately, without a sync. A journaling file system persists directory changes in order, so a startup
+   that finds the new log's files also finds the new checkpoint. It may be incomplete, and then counts as missing.
+3. If a write in progress has a higher entry, `cap` cancels its rename.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ NEW_SUFFIX = ".new"
 
 
 class OffsetsFile:
-    """One checkpoint file. offsets: as it has them; an entry of 0 says as much as none."""
+    """One checkpoint file. `offsets` mirrors its content, and an entry of 0 is equivalent to none."""
 
     __slots__ = ("_directory", "_files", "_name", "_next", "offsets")
 
@@ -40,7 +40,7 @@ class OffsetsFile:
         self._files = files
         self._directory = directory
         self._name = name
-        self._next: dict[TopicPartition, int] | None = None  # being written, and not outdated yet
+        self._next: dict[TopicPartition, int] | None = None  # being written, and still valid
         self.offsets: dict[TopicPartition, int] = {}
 
     @property
@@ -48,7 +48,7 @@ class OffsetsFile:
         return f"{self._directory}/{self._name}"
 
     def load(self) -> bool:
-        """Reads the file; False if it is no checkpoint: then nothing is known. Raises: OSError."""
+        """Read the file. If it is corrupt, return False and treat it as empty."""
         try:
             self.offsets = read_offsets(self._files, self._directory, self._name)
         except ValueError:
@@ -57,12 +57,12 @@ class OffsetsFile:
         return True
 
     def begin(self, offsets: dict[TopicPartition, int]) -> bool:
-        """Whether there is anything to write: then `write` and `end` follow."""
+        """Return whether `offsets` differ from the file. If so, `write` and `end` must follow."""
         self._next = None if offsets == self.offsets else offsets
         return self._next is not None
 
     def write(self, data: bytes) -> None:
-        """In another thread. Raises: OSError."""
+        """Write and sync the temporary file, in a worker thread."""
         file = self._files.open(self.path + NEW_SUFFIX, create=True)
         try:
             file.truncate(0)
@@ -72,13 +72,13 @@ class OffsetsFile:
             file.close()
 
     def end(self) -> None:
-        """Raises: OSError."""
+        """Rename the temporary file into place, unless `cap` has made it obsolete."""
         if self._next is not None:
             self._files.rename(self.path + NEW_SUFFIX, self.path)
             self.offsets, self._next = self._next, None
 
     def bound(self, key: TopicPartition, most: int) -> None:
-        """The file names no offset above `most` for this log any more. Raises: OSError."""
+        """Lower the log's entry to at most `max_offset`."""
         if self._next is not None and self._next.get(key, 0) > most:
             self._next = None
         if self.offsets.get(key, 0) > most:
@@ -88,25 +88,25 @@ class OffsetsFile:
 
 
 class Checkpoints:
-    """The files of one log directory."""
+    """The checkpoint files of one log directory."""
 
     def __init__(self, files: Files, directory: str) -> None:
         self.recovery_points = OffsetsFile(files, directory, RECOVERY_POINTS)
         self.log_starts = OffsetsFile(files, directory, LOG_STARTS)
         self.high_watermarks = OffsetsFile(files, directory, HIGH_WATERMARKS)
         self.cleaned_upto = OffsetsFile(files, directory, CLEANED_UPTO)
-        # Where logs end that rest as a clean stop leaves them.
+        # The end offsets of deferred logs that need no recovery.
         self.recovered = OffsetsFile(files, directory, RECOVERED)
 
     def bound(self, key: TopicPartition, most: int) -> None:
-        """No file says more of this log than that it reaches to `most`. Raises: OSError."""
+        """Lower the log's entries to at most `max_offset`, and mark it as not recovered."""
         for file in (self.recovery_points, self.log_starts, self.high_watermarks, self.cleaned_upto):
             file.bound(key, most)
         self.recovered.bound(key, 0)
 
 
 class CheckpointJob:
-    """New content of several files. `run` may be called from another thread; `end` must follow if it returns."""
+    """New content for several checkpoint files. `run` may be called in another thread, and `end` must follow its success."""
 
     def __init__(self, content: Iterable[tuple[OffsetsFile, dict[TopicPartition, int]]]) -> None:
         self._content: Sequence[tuple[OffsetsFile, dict[TopicPartition, int]]] = [
@@ -114,15 +114,13 @@ class CheckpointJob:
         ]
 
     def __bool__(self) -> bool:
-        """Whether there is anything to do."""
+        """Return whether there is anything to write."""
         return bool(self._content)
 
     def run(self) -> None:
-        """Raises: OSError."""
         for file, offsets in self._content:
             file.write(format_offsets(offsets))
 
     def end(self) -> None:
-        """Raises: OSError."""
         for file, _ in self._content:
             file.end()

@@ -1,8 +1,8 @@
-"""What producers and consumers of Kafka 0.8 to 0.10 write and read, to and from the one format that logs hold (v2).
+"""The conversion between the message formats of Kafka 0.8 to 0.10 clients (v0, v1) and the stored format (v2).
 
-Loaded only when such a client comes. The conversion itself is wire/records/convert.py; here stand the checks that Kafka
-makes of a message set before it converts it, how much of a read is converted, and the codes for what goes wrong.
-(Kafka: LogValidator, UnifiedLog.analyzeAndValidateRecords, LazyDownConversionRecords)
+This module is imported only when such a client connects. wire/records/convert.py does the conversion itself. This
+module adds Kafka's checks of a message set, the limit on how much one read converts, and the error codes. Kafka
+counterparts: LogValidator, UnifiedLog.analyzeAndValidateRecords and LazyDownConversionRecords.
 """
 
 from __future__ import annotations
@@ -15,17 +15,18 @@ from wire.records.compression import TooLarge
 from wire.records.convert import batch_to_messages, messages_to_batch
 from wire.records.legacy import UnsupportedCodec, message_bounds, read_messages, verify_crc
 
-# Records that one read converts, with the last batch's: 2-4 us each, for which its consumer waits.
+# One read stops after the batch that reaches this many records. Each takes 2-4 us, for which the consumer waits.
 MOST_RECORDS = 10_000
 
 
 def convert_up(records: Buffer, max_message_bytes: int) -> bytes:
-    """One batch, base offset 0, of the message set that a producer sent; the log checks it once more as any other.
+    """Convert a produced message set to one batch with base offset 0, which the log then validates like any other.
 
-    max_message_bytes: what one message, or one wrapper, may have. All sizes and checksums are looked at before anything
-    else, as Kafka does, so that a set with two faults gets its code.
+    `max_message_bytes` limits each message or compressed wrapper. As in Kafka, all sizes and checksums are checked
+    first, so that a set with two defects gets Kafka's error code.
 
-    Raises: ApiError MESSAGE_TOO_LARGE, CORRUPT_MESSAGE, INVALID_RECORD.
+    Raises:
+        ApiError: MESSAGE_TOO_LARGE, CORRUPT_MESSAGE or INVALID_RECORD.
     """
     data = bytes(records)
     try:
@@ -33,7 +34,7 @@ def convert_up(records: Buffer, max_message_bytes: int) -> bytes:
             if end - begin > max_message_bytes:
                 raise ApiError(
                     ErrorCode.MESSAGE_TOO_LARGE,
-                    f"a message of {end - begin} bytes, and max.message.bytes is {max_message_bytes}",
+                    f"the message has {end - begin} bytes, but max.message.bytes is {max_message_bytes}",
                 )
             verify_crc(data, begin, end)
         return messages_to_batch(read_messages(data, verify=False))
@@ -44,13 +45,14 @@ def convert_up(records: Buffer, max_message_bytes: int) -> bytes:
 
 
 def convert_down(records: Buffer, magic: int, from_offset: int, budget: int) -> tuple[list[bytes], int]:
-    """(message sets of format `magic`, one for each batch; offset behind the last batch looked at) of a run of batches.
+    """Convert batches to message sets in format `magic`. Return them with the offset after the last batch read.
 
-    Batch by batch until there are `budget` bytes or MOST_RECORDS, so there may be more: the last one is whole. No set if no
-    batch had anything to show. What cannot be converted ends the run, and is an error only where it comes first: the
-    consumer gets what stands before it, and the error when it asks for the rest.
+    Conversion stops after the batch that reaches `budget` bytes or MAX_CONVERTED_RECORDS. It also stops at a batch that
+    cannot be converted, which is an error only if no message set precedes it. So the consumer first receives the
+    earlier records, and gets the error with its next fetch.
 
-    Raises: ApiError UNSUPPORTED_COMPRESSION_TYPE (zstd), MESSAGE_TOO_LARGE (unpacks past the limit), CORRUPT_MESSAGE.
+    Raises:
+        ApiError: UNSUPPORTED_COMPRESSION_TYPE (zstd), MESSAGE_TOO_LARGE (after decompression) or CORRUPT_MESSAGE.
     """
     pieces: list[bytes] = []
     size = count = 0

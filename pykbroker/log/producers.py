@@ -1,16 +1,17 @@
-"""What a partition knows of its idempotent producers, and the snapshots that carry it through restarts.
+"""The state of a partition's idempotent and transactional producers, and its snapshots.
 
-For each producer id: its epoch and its last five batches. A batch of a client must follow the last one without a gap in
-its sequence; one of the last five sent again is answered as it was the first time and not stored twice. The state follows
-from the log alone. A snapshot states it at an offset, so that a start reads the latest one and only the batches behind it.
+For each producer ID, the state has the epoch and the last five batches. A client's batch must continue the sequence
+without a gap. A retry of one of the last five gets the original response and is not stored again. The state can always
+be rebuilt from the log. A snapshot captures it at an offset, so that startup replays only the batches after that
+offset.
 
-The rules are those of Kafka's ProducerAppendInfo and ProducerStateEntry, the file that of ProducerStateManager:
+Kafka counterparts: ProducerStateManager, ProducerAppendInfo and ProducerStateEntry. Snapshots have Kafka's format:
 
     version int16 (1) | crc uint32 (CRC-32C of what follows) | count int32
     | { producer_id int64 | epoch int16 | last_sequence int32 | last_offset int64 | offset_delta int32 | timestamp int64
         | coordinator_epoch int32 | current_txn_first_offset int64 } ...
 
-so it has the last batch of each producer, not five. The others are found in the log (last_batches.py).
+A snapshot thus has only the last batch of each producer. last_batches.py restores the other four from the log.
 """
 
 from __future__ import annotations
@@ -36,23 +37,25 @@ from wire.records.markers import read_marker
 from wire.records.record import read_records
 
 REMEMBERED_BATCHES = 5
-STILL_REMEMBERED = slice(1 - REMEMBERED_BATCHES, None)  # when a new one comes
+STILL_REMEMBERED = slice(1 - REMEMBERED_BATCHES, None)  # the batches that stay when a new one is added
 SNAPSHOT_SUFFIX = ".snapshot"
 SNAPSHOT_HEAD = Struct(">hIi")
 SNAPSHOT_ENTRY = Struct(">qhiqiqiq")
 SNAPSHOT_VERSION = 1
 FEW_PRODUCERS = 1000
-BYTES_PER_PRODUCER = 1000  # of the log; so snapshots take a few percent of the time that the appends took
-REPEATED_MS = 600_000  # for so long clients may try a batch again; Kafka's give up after two minutes (delivery.timeout.ms)
-CRC_FROM = 6  # where the checksummed part of a snapshot begins
+# log bytes between snapshots, which keeps their cost at a few percent of the appends
+BYTES_PER_PRODUCER = 1000
+# how long a client may retry a batch; Kafka's give up after two minutes (delivery.timeout.ms)
+REPEATED_MS = 600_000
+CRC_FROM = 6  # the start of the checksummed part of a snapshot
 
 
 class CorruptSnapshot(Exception):
-    """A snapshot file that cannot be used; an older one, or the log itself, can."""
+    """A snapshot file is unusable. The state can still be rebuilt from an older one or from the log."""
 
 
 class AppendedBatch(NamedTuple):
-    """One of a producer's last batches."""
+    """One of a producer's most recent batches."""
 
     first_sequence: int
     last_sequence: int
@@ -65,11 +68,11 @@ class AppendedBatch(NamedTuple):
         return self.last_offset - self.offset_delta
 
 
-_new_tuple = tuple.__new__  # calling a NamedTuple is a function call more
+_new_tuple = tuple.__new__  # saves a function call compared with the NamedTuple constructor
 
 
 class ProducerEntry:
-    """One producer id."""
+    """The state of one producer ID."""
 
     __slots__ = (
         "batches",
@@ -83,8 +86,8 @@ class ProducerEntry:
     def __init__(self, epoch: int = NO_PRODUCER_EPOCH) -> None:
         self.epoch = epoch
         self.batches: tuple[AppendedBatch, ...] = ()  # a deque would take 600 bytes more
-        self.last_timestamp = -1  # ms; as its last record states it
-        self.written_ms = -1  # when that was appended, by our clock; -1: before this start
+        self.last_timestamp = -1  # ms; the timestamp of its last record
+        self.written_ms = -1  # the broker's time of that append; -1 if it was before startup
         self.coordinator_epoch = -1
         self.txn_first_offset = -1
 
@@ -92,9 +95,12 @@ class ProducerEntry:
 class ProducerState:
     """The producers of one partition, and their transactions.
 
-    map_end: the offset up to which the log has been taken in. open: first offsets of open transactions, ascending, with
-    their producers. ended: first offsets of those whose marker may not be committed yet, with the marker's offset.
-    aborted: transactions whose end was taken in; who calls notes them in the segment's index, and clears the list.
+    Attributes:
+        map_end_offset: The offset up to which the state reflects the log.
+        ongoing: The producer ID of each open transaction, by first offset, ascending.
+        unreplicated: The marker offset of each transaction whose marker may be above the high watermark, by first
+            offset.
+        aborted: Newly aborted transactions. The caller adds them to the transaction index and clears this list.
     """
 
     __slots__ = ("aborted", "ended", "entries", "map_end", "open")
@@ -110,10 +116,12 @@ class ProducerState:
         return len(self.entries)
 
     def check(self, header: BatchHeader) -> AppendedBatch | None:
-        """Whether a client's batch may be appended. Returns the batch that it repeats, None if it is new.
+        """Validate a client's batch. Return the earlier batch if it is a duplicate, and None if it is new.
 
-        A producer id that is not known (its records are gone, or it expired) may start with any sequence.
-        Raises: ApiError INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE.
+        An unknown producer ID, whose records were deleted or whose state expired, may start at any sequence number.
+
+        Raises:
+            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER or INVALID_TXN_STATE.
         """
         entry = self.entries.get(header.producer_id)
         if entry is None:
@@ -121,7 +129,7 @@ class ProducerState:
         if entry.txn_first_offset >= 0 and not header.is_transactional:
             raise ApiError(
                 ErrorCode.INVALID_TXN_STATE,
-                f"producer {header.producer_id} is in a transaction here, and the batch is not part of it",
+                f"producer {header.producer_id} has an open transaction here, but the batch is not transactional",
             )
         sequence = header.base_sequence
         if header.producer_epoch == entry.epoch and entry.batches:
@@ -133,37 +141,39 @@ class ProducerState:
                     return earlier
             if sequence == advance_sequence(last, 1):
                 return None
-            raise _out_of_order(header, f"the last one was {last}")
+            raise _out_of_order(header, f"the last sequence number was {last}")
         if header.producer_epoch < entry.epoch:
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
-                f"producer {header.producer_id} has epoch {entry.epoch}, and the batch is of {header.producer_epoch}",
+                f"the batch has epoch {header.producer_epoch}, but producer {header.producer_id} is at epoch {entry.epoch}",
             )
         if sequence != 0 and entry.epoch != NO_PRODUCER_EPOCH:
-            raise _out_of_order(header, "a new epoch begins with 0")
+            raise _out_of_order(header, "a new epoch must start at sequence 0")
         return None
 
     def check_epoch(self, producer_id: int, producer_epoch: int) -> None:
-        """Whether a coordinator may write for this producer. Raises: ApiError INVALID_PRODUCER_EPOCH."""
+        """Raise ApiError INVALID_PRODUCER_EPOCH if a coordinator writes for a producer that is fenced."""
         entry = self.entries.get(producer_id)
         if entry is not None and producer_epoch < entry.epoch:
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
-                f"producer {producer_id} has epoch {entry.epoch} here, and the batch is of {producer_epoch}",
+                f"the batch has epoch {producer_epoch}, but producer {producer_id} is at epoch {entry.epoch}",
             )
 
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, raises_epoch: bool
     ) -> None:
-        """Whether a coordinator may end this producer's transaction here.
+        """Check that a coordinator may write a marker for this producer.
 
-        raises_epoch: transaction version 2, whose markers come in an epoch above that of the records (KIP-1228).
-        Raises: ApiError INVALID_REQUEST, INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED.
+        `bumps_epoch` is true for transaction version 2, whose markers have a higher epoch than the records (KIP-1228).
+
+        Raises:
+            ApiError: INVALID_REQUEST, INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED.
         """
         if producer_id < 0 or producer_epoch < 0:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST,
-                f"a marker needs a producer, and {producer_id} in epoch {producer_epoch} is none",
+                f"a transaction marker needs a valid producer, not ID {producer_id} with epoch {producer_epoch}",
             )
         entry = self.entries.get(producer_id)
         if entry is None:
@@ -171,17 +181,18 @@ class ProducerState:
         if producer_epoch < entry.epoch + (raises_epoch and entry.txn_first_offset >= 0):
             raise ApiError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
-                f"producer {producer_id} has epoch {entry.epoch} here, and the marker is of {producer_epoch}",
+                f"the marker has epoch {producer_epoch}, but producer {producer_id} is at epoch {entry.epoch}",
             )
         if coordinator_epoch < entry.coordinator_epoch:
             raise ApiError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,
-                f"a coordinator of epoch {entry.coordinator_epoch} has written markers since {coordinator_epoch}",
+                f"coordinator epoch {coordinator_epoch} is fenced: epoch {entry.coordinator_epoch} has written a marker",
             )
 
     def take_in(self, header: BatchHeader, base_offset: int, batch: Buffer, now_ms: int) -> None:
-        """A producer's batch stands in the log at `base_offset`. batch: its bytes, looked at where it ends a transaction.
-        now_ms: if it was written now, else -1.
+        """Apply a producer's batch that was appended at `base_offset`.
+
+        `batch` is read only if it is a marker. `now_ms` is the time of the append, or -1 during a replay.
         """
         attributes = header.attributes
         entry = self._entry_of(header)
@@ -199,26 +210,26 @@ class ProducerState:
             self.open[base_offset] = header.producer_id
 
     def recall(self, headers: Iterable[BatchHeader]) -> None:
-        """Batches that the log has before `map_end`, in their order: those that a snapshot has left out are known again."""
+        """Restore the recent batches that a snapshot omits, from the `headers` before `map_end_offset`, in log order."""
         earlier = ProducerState()
         for header in headers:
             if header.producer_id in self.entries and not header.attributes & CONTROL_BIT:
                 earlier.take_in(header, header.base_offset, b"", -1)
-        for producer_id, found in earlier.entries.items():
+        for producer_id, replayed in earlier.entries.items():
             entry = self.entries[producer_id]
-            if entry.batches and found.epoch == entry.epoch:
+            if entry.batches and replayed.epoch == entry.epoch:
                 first_offset = entry.batches[0].first_offset
-                before = [each for each in found.batches if each.last_offset < first_offset]
+                before = [each for each in replayed.batches if each.last_offset < first_offset]
                 entry.batches = (*before, *entry.batches)[-REMEMBERED_BATCHES:]
 
     def replay(self, header: BatchHeader, batch: Buffer, now_ms: int = -1) -> None:
-        """Takes in a batch as it stands in the log, checking nothing. now_ms: as `take_in`."""
+        """Apply a batch that already has its offsets, without validation. `now_ms` is as in `update`."""
         if header.producer_id >= 0:
             self.take_in(header, header.base_offset, batch, now_ms)
         self.map_end = header.next_offset
 
     def _entry_of(self, header: BatchHeader) -> ProducerEntry:
-        """The producer's entry, in the batch's epoch."""
+        """Return the producer's entry, after creating it or moving it to the batch's epoch if necessary."""
         entry = self.entries.get(header.producer_id)
         if entry is None:
             entry = self.entries[header.producer_id] = ProducerEntry(header.producer_epoch)
@@ -228,14 +239,14 @@ class ProducerState:
         return entry
 
     def last_stable_offset(self, high_watermark: int) -> int:
-        """Below it every transaction is decided, by a marker that is committed; at most the high watermark."""
+        """Return the offset below which every transaction has a replicated marker. It is at most the high watermark."""
         if not self.open and not self.ended:
             return high_watermark
         self.note_committed(high_watermark)
         return min(high_watermark, next(iter(self.open), high_watermark), *self.ended)
 
     def note_committed(self, high_watermark: int) -> None:
-        """Transactions whose markers are committed are forgotten. To be told often, or they gather."""
+        """Forget the transactions whose markers are below the high watermark. Call this regularly, or they accumulate."""
         for first in [first for first, marker in self.ended.items() if marker < high_watermark]:
             del self.ended[first]
 
@@ -259,10 +270,11 @@ class ProducerState:
             self.aborted.append(AbortedTransaction(header.producer_id, first, marker_offset, stable))
 
     def remove_expired(self, now_ms: int, expiration_ms: int) -> int:
-        """Forgets producers that wrote nothing for `expiration_ms` (producer.id.expiration.ms); returns how many.
+        """Remove the producers that were idle for producer.id.expiration.ms, and return their number.
 
-        Who copies old records writes now, whatever they state. Of what was written before this start, that is all we know.
-        So whoever seems to be silent since long before it has a while to repeat what was not answered.
+        Idle time counts from the append, because a client that copies old records is active whatever their timestamps.
+        For appends before startup, only the timestamp is known. A producer that seems expired by it still gets
+        RETRY_GRACE_MS to retry unacknowledged batches.
         """
         expired = []
         for producer_id, entry in self.entries.items():
@@ -275,15 +287,15 @@ class ProducerState:
         return len(expired)
 
     def is_snapshot_due(self, byte_count: int) -> bool:
-        """Whether a snapshot is worth its cost when so many bytes were appended since the last one.
+        """Return whether a snapshot is worth its cost, `byte_count` appended bytes after the last one.
 
-        100,000 producers take 45 ms to encode. Whoever reads the log without this snapshot replays those bytes.
+        Encoding 100,000 producers takes 45 ms. Without the snapshot, loading the log replays those bytes.
         """
         count = len(self.entries)
         return count <= FEW_PRODUCERS or byte_count >= count * BYTES_PER_PRODUCER
 
     def encode(self) -> bytes:
-        """The state as a snapshot file holds it."""
+        """Return the content of a snapshot file."""
         body = b"".join(self._encode_entry(producer_id, entry) for producer_id, entry in self.entries.items())
         rest = len(self.entries).to_bytes(4, "big") + body
         return SNAPSHOT_HEAD.pack(SNAPSHOT_VERSION, batches.crc32c(rest), len(self.entries)) + body
@@ -308,19 +320,16 @@ class ProducerState:
 
     @classmethod
     def decode(cls, data: bytes, map_end: int) -> ProducerState:
-        """The state that a snapshot file of offset `map_end` holds.
-
-        Raises: CorruptSnapshot.
-        """
+        """Parse the snapshot file for offset `map_end_offset`. Raise CorruptSnapshot if it is invalid."""
         if len(data) < SNAPSHOT_HEAD.size:
-            raise CorruptSnapshot(f"{len(data)} bytes are no snapshot")
+            raise CorruptSnapshot(f"too short: {len(data)} bytes")
         version, crc, count = SNAPSHOT_HEAD.unpack_from(data)
         if version != SNAPSHOT_VERSION:
             raise CorruptSnapshot(f"unknown version {version}")
         if batches.crc32c(data[CRC_FROM:]) != crc:
-            raise CorruptSnapshot("the checksum is wrong")
+            raise CorruptSnapshot("checksum mismatch")
         if count < 0 or len(data) != SNAPSHOT_HEAD.size + count * SNAPSHOT_ENTRY.size:
-            raise CorruptSnapshot(f"{count} entries in {len(data)} bytes")
+            raise CorruptSnapshot(f"{count} entries do not match the size of {len(data)} bytes")
         state = cls(map_end)
         for fields in SNAPSHOT_ENTRY.iter_unpack(data[SNAPSHOT_HEAD.size :]):
             producer_id, epoch, sequence, offset, delta, timestamp, coordinator_epoch, txn = fields
@@ -331,8 +340,10 @@ class ProducerState:
             if offset >= 0:
                 first = advance_sequence(sequence, -delta) if sequence >= 0 else NO_SEQUENCE
                 entry.batches = (AppendedBatch(first, sequence, offset, delta, timestamp),)
-        opened = ((entry.txn_first_offset, producer_id) for producer_id, entry in state.entries.items())
-        state.open = dict(sorted(each for each in opened if each[0] >= 0))
+        first_offsets = (
+            (entry.txn_first_offset, producer_id) for producer_id, entry in state.entries.items()
+        )
+        state.open = dict(sorted(each for each in first_offsets if each[0] >= 0))
         return state
 
 

@@ -1,12 +1,19 @@
-"""Opening the log of one partition: what is on disk becomes segments, producers, epochs and the end offset.
+"""The loading and recovery of one partition's log. Kafka counterpart: LogLoader.
 
-After a clean stop everything is taken as it stands, if the last batch ends where the checkpoint says. After any other, the
-segments from the recovery point on are scanned batch by batch: at the first one that is cut off, or whose checksum or offset
-is wrong, the segment is cut, later segments go, and the indexes are made anew. What stands before the recovery point was
-flushed and is trusted. What is cut is kept aside and told (damage.py).
+Loading turns the files of a log directory into segments, producer state, leader epochs and the log end offset. It first
+completes or rolls back an interrupted compaction (segment_swap.py).
 
-A compaction that a crash interrupted is finished or undone first (segment_swap.py). Message formats v0 and v1 are not
-understood yet: a log that holds them is refused, never cut.
+After a clean shutdown, the files are trusted if the last batch ends at the checkpointed recovery point. Otherwise
+recovery scans every batch from the segment with the last flushed record onwards, and rebuilds the indexes. It truncates
+the log at the first batch that is incomplete or has a wrong checksum or offset.
+
+Invariants:
+
+1. Records below the recovery point were flushed, so earlier segments need no scan.
+2. The recovered log is a prefix of what was written to it. Replication relies on this, so recovery also removes valid
+   batches and segments that come after an invalid or lost batch.
+3. Recovery quarantines the records that it removes, and logs a warning (damage.py).
+4. Message formats v0 and v1 are not supported on disk. A log that contains them is rejected, never truncated.
 """
 
 from __future__ import annotations
@@ -58,7 +65,7 @@ LEFTOVERS = (DELETED_SUFFIX, ".tmp")
 
 @dataclass(slots=True)
 class RecoveredLog:
-    """An opened log's parts."""
+    """The parts of a loaded log, from which `LogState` is built."""
 
     segments: list[Segment]
     epochs: LeaderEpochs
@@ -67,29 +74,30 @@ class RecoveredLog:
     log_start_offset: int
     log_end_offset: int
     recovery_point: int
-    snapshots: list[int] = field(default_factory=list)  # offsets that have a snapshot file, rising
-    truncated_bytes: int = 0  # that recovery cut off or removed
-    changed: bool = False  # files were made, removed or written that are not durable yet
+    snapshots: list[int] = field(default_factory=list)  # the offsets of the producer snapshots, ascending
+    truncated_bytes: int = 0  # removed by recovery
+    changed: bool = False  # loading created, removed or wrote files, and did not sync them
 
 
 @dataclass(slots=True)
 class Loader:
-    """One attempt to open a log directory."""
+    """One attempt to load the log in `directory`."""
 
     pool: FilePool
     directory: str
     limits: SegmentLimits
     now_ms: int
-    compacted: bool = False  # the topic is: there may be holes between its segments
-    # Called now and then with the bytes read since; may raise to end it.
+    compacted: bool = False  # the topic is compacted, so there may be offset gaps between segments
+    # Called periodically with the bytes read since the last call. It may raise to abort the load.
     pace: Callable[[int], None] = lambda _: None
-    is_new: bool = False  # the directory was made just now
+    is_new: bool = False  # the directory was just created
     names: list[str] = field(default_factory=list)
 
     def load(self, *, recovery_point: int, log_start_offset: int, clean: bool) -> RecoveredLog:
-        """Opens the directory. recovery_point and log_start_offset: as the checkpoints have them, 0 if they do not.
+        """Load the log, and recover it if necessary. The offsets come from the checkpoints, or are 0.
 
-        Raises: OSError; StartError for formats that are not served.
+        Raises:
+            StartError: The log contains an unsupported message format.
         """
         if not self.is_new:
             self._list_names()
@@ -97,56 +105,56 @@ class Loader:
         ends = SegmentEnds(self.pool.files, self.directory, self._offsets_of(END_SUFFIX))
         if not self.names:
             loaded = RecoveredLog([], epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
-            self._begin_at(loaded, log_start_offset)
-            self._tell_lost(loaded, recovery_point)
+            self._start_empty(loaded, log_start_offset)
+            self._warn_if_flushed_lost(loaded, recovery_point)
             return loaded
         swapped = segment_swap.finish(self.pool.files, self.directory, self.names, self._end_of)
         if swapped:
             self._list_names()
-        segments = self._segments()
+        segments = self._list_segments()
         self._remove_leftovers({segment.base_offset for segment in segments})
         try:
             epochs.load()
         except ValueError:
-            clean, recovery_point = False, 0  # the batches know their epochs
+            clean, recovery_point = False, 0  # rebuild the epochs from the batches
         if not clean and not epochs.epochs and any(segment.size for segment in segments):
-            # The file was replaced shortly before the machine stopped, and lost its content.
+            # The epoch checkpoint was replaced shortly before a machine crash, and lost its content.
             recovery_point = 0
         loaded = RecoveredLog(segments, epochs, ends, ProducerState(), log_start_offset, 0, recovery_point)
         loaded.snapshots = self._offsets_of(SNAPSHOT_SUFFIX)
         loaded.changed = swapped
         if not segments:
-            self._begin_anew(loaded, log_start_offset)
-            self._tell_lost(loaded, recovery_point)
+            self._reset(loaded, log_start_offset)
+            self._warn_if_flushed_lost(loaded, recovery_point)
             return loaded
-        if clean and not self._take_as_it_stands(loaded):
+        if clean and not self._load_clean(loaded):
             clean = False
             loaded.recovery_point = min(recovery_point, segments[-1].base_offset)
         if not clean:
             self._recover(loaded)
-            self._tell_lost(loaded, recovery_point)
+            self._warn_if_flushed_lost(loaded, recovery_point)
         if loaded.log_end_offset < log_start_offset:
-            self._begin_anew(loaded, log_start_offset)
+            self._reset(loaded, log_start_offset)
             return loaded
         loaded.log_start_offset = max(log_start_offset, segments[0].base_offset)
         loaded.recovery_point = loaded.log_end_offset if clean else min(recovery_point, loaded.log_end_offset)
-        with suppress(OSError):  # they are as they should be in memory, and written with the next flush
+        with suppress(OSError):  # the epochs are correct in memory, and the next flush writes them
             epochs.truncate_end(loaded.log_end_offset)
         with suppress(OSError):
             epochs.truncate_start(loaded.log_start_offset)
         self._remove_stray_snapshots(loaded)
         return loaded
 
-    def _tell_lost(self, loaded: RecoveredLog, flushed_upto: int) -> None:
+    def _warn_if_flushed_lost(self, loaded: RecoveredLog, flushed_upto: int) -> None:
         if loaded.log_end_offset < flushed_upto:
             logger.warning(
-                "%s ends at offset %d, and was flushed up to %d: the disk has lost the records between",
+                "Log %s ends at offset %d but was flushed up to offset %d: the disk has lost the records in between",
                 self.directory,
                 loaded.log_end_offset,
                 flushed_upto,
             )
 
-    # files
+    # Files
 
     def _list_names(self) -> None:
         self.names = [
@@ -154,7 +162,7 @@ class Loader:
         ]
 
     def _end_of(self, name: str, base_offset: int) -> int:
-        """The offset behind the last batch of a segment that is not one of the log's yet."""
+        """Return the offset after the last batch of a segment file that is not part of the log yet."""
         size = self.pool.files.size(f"{self.directory}/{name}")
         file = self.pool.files.open(f"{self.directory}/{name}", write=False)
         try:
@@ -163,20 +171,20 @@ class Loader:
             file.close()
         return ends[-1] if ends else base_offset
 
-    def _segments(self) -> list[Segment]:
-        found: list[Segment] = []
+    def _list_segments(self) -> list[Segment]:
+        segments: list[Segment] = []
         for name in self.names:
             stem = name[:DIGITS]
             if name[DIGITS:] == LOG_SUFFIX and stem.isdigit():
                 size = self.pool.files.size(f"{self.directory}/{name}")
-                found.append(Segment(self.pool, self.directory, int(stem), size, self.limits, self.now_ms))
-        found.sort(key=lambda segment: segment.base_offset)
-        for segment in found[:-1]:
+                segments.append(Segment(self.pool, self.directory, int(stem), size, self.limits, self.now_ms))
+        segments.sort(key=lambda segment: segment.base_offset)
+        for segment in segments[:-1]:
             segment.sealed = True
-        return found
+        return segments
 
     def _remove_leftovers(self, bases: set[int]) -> None:
-        """Removes temporary files, and indexes whose segment is gone."""
+        """Remove temporary files, and indexes whose segment no longer exists."""
         for name in self.names:
             stem, suffix = name[:DIGITS], name[DIGITS:]
             orphan = (
@@ -197,26 +205,26 @@ class Loader:
         self.pool.files.unlink(f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}")
 
     def _remove_stray_snapshots(self, loaded: RecoveredLog) -> None:
-        """Keeps one snapshot for each segment's base, and the latest: a clean stop writes that one."""
+        """Keep only the snapshots at segment base offsets, and the latest one, which a clean shutdown writes."""
         bases = {segment.base_offset for segment in loaded.segments}
         for offset in loaded.snapshots[:-1]:
             if offset not in bases:
                 self._remove_snapshot(loaded, offset)
 
-    def _begin_anew(self, loaded: RecoveredLog, offset: int) -> None:
-        """For a log whose files end before its start offset, or hold no records: nothing of them can be read any more."""
-        damage = Damage(self.pool, self.directory)
-        damage.note(f"the log begins at {offset}, and its files end before")
-        self._drop(loaded, loaded.segments, damage)
-        damage.report(loaded.log_end_offset)
+    def _reset(self, loaded: RecoveredLog, offset: int) -> None:
+        """Restart the log at `offset`, because it has no segments or they end before the log start offset."""
+        quarantine = Damage(self.pool, self.directory)
+        quarantine.note(f"the segments end before the log start offset {offset}")
+        self._quarantine_segments(loaded, loaded.segments, quarantine)
+        quarantine.report(loaded.log_end_offset)
         for snapshot in list(loaded.snapshots):
             self._remove_snapshot(loaded, snapshot)
         loaded.epochs.truncate_end(0)
         loaded.ends.truncate_end(0)
-        self._begin_at(loaded, offset)
+        self._start_empty(loaded, offset)
 
-    def _begin_at(self, loaded: RecoveredLog, offset: int) -> None:
-        """With one segment, which is empty."""
+    def _start_empty(self, loaded: RecoveredLog, offset: int) -> None:
+        """Start the log at `offset` with one empty segment."""
         segment = Segment(self.pool, self.directory, offset, 0, self.limits, self.now_ms)
         segment.create()
         loaded.changed = True
@@ -224,12 +232,12 @@ class Loader:
         loaded.producers = ProducerState(offset)
         loaded.log_start_offset = loaded.log_end_offset = loaded.recovery_point = offset
 
-    # after a clean stop
+    # After a clean shutdown
 
-    def _take_as_it_stands(self, loaded: RecoveredLog) -> bool:
-        """Finds the end offset and the producers without a scan. False if the last segment does not bear it out.
+    def _load_clean(self, loaded: RecoveredLog) -> bool:
+        """Load the end offset and the producer state without a scan. Return False if the log needs recovery after all.
 
-        A clean stop flushes, so the recovery point that it leaves is the end offset.
+        A clean shutdown flushes everything, so the last segment must end at the recovery point.
         """
         try:
             loaded.log_end_offset = loaded.segments[-1].next_offset()
@@ -237,17 +245,18 @@ class Loader:
             return False
         if loaded.log_end_offset != loaded.recovery_point:
             return False
-        loaded.segments[-1].drop_indexes()  # thousands of idle logs must not fill the memory with them
+        loaded.segments[-1].drop_indexes()  # the indexes of thousands of idle logs must not fill the memory
         self.load_producers(loaded, loaded.log_end_offset, trust_absence=True)
         return True
 
     def load_producers(
         self, loaded: RecoveredLog, end_offset: int, *, trust_absence: bool, flushed_upto: int = 0
     ) -> None:
-        """The producers at `end_offset`: the latest snapshot up to there, and the batches behind it.
+        """Rebuild the producer state at `end_offset` from the latest snapshot up to there and the batches after it.
 
-        Later snapshots go, but for one at `flushed_upto`, which a clean stop has left. trust_absence: a log without
-        snapshots has no producers (so Kafka takes it after a clean stop, to scan nothing).
+        Later snapshots are deleted, except for one at `flushed_upto`, which a clean shutdown left. With
+        `trust_absence`, a log without snapshots has no producers. Kafka assumes that after a clean shutdown too, to
+        avoid a scan.
         """
         for offset in [
             offset for offset in loaded.snapshots if offset > end_offset and offset != flushed_upto
@@ -266,11 +275,11 @@ class Loader:
             if segment.base_offset < end_offset and state.map_end < end_offset:
                 self._replay(segment, state, end_offset)
         state.map_end = end_offset
-        state.aborted.clear()  # the indexes have them
+        state.aborted.clear()  # they are already in the transaction indexes
         loaded.producers = state
 
     def _read_snapshot(self, loaded: RecoveredLog, offset: int) -> ProducerState | None:
-        """The state in a snapshot file; a corrupt file is removed."""
+        """Return the state in a snapshot file. If the file is corrupt, delete it and return None."""
         path = f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
         try:
             return ProducerState.decode(self.pool.files.read(path), offset)
@@ -279,11 +288,11 @@ class Loader:
             return None
 
     def _replay(self, segment: Segment, state: ProducerState, end_offset: int) -> None:
-        place = segment.locate(state.map_end) if segment.size else None
-        if place is None:
+        batch_position = segment.locate(state.map_end) if segment.size else None
+        if batch_position is None:
             return
         file = segment.handle.open()
-        for _, header, batch in self._scan(file, place.position, segment.size, verify=False):
+        for _, header, batch in self._scan(file, batch_position.position, segment.size, verify=False):
             if header.base_offset >= end_offset:
                 return
             state.replay(header, batch)
@@ -291,45 +300,46 @@ class Loader:
     def _scan(
         self, file: File, position: int, end: int, *, verify: bool
     ) -> Iterator[tuple[int, BatchHeader, memoryview]]:
-        """As `scan`, at the pace that is asked for."""
-        told = position
-        for found in scan(file, position, end, verify=verify):
-            yield found
-            reached, _, _ = found
-            if reached - told >= SCAN_CHUNK:
-                self.pace(reached - told)
-                told = reached
-        self.pace(end - told)
+        """Like `scan`, but report progress to `pace`."""
+        reported = position
+        for item in scan(file, position, end, verify=verify):
+            yield item
+            reached, _, _ = item
+            if reached - reported >= SCAN_CHUNK:
+                self.pace(reached - reported)
+                reported = reached
+        self.pace(end - reported)
 
-    # after any other stop
+    # After an unclean shutdown
 
     def _recover(self, loaded: RecoveredLog) -> None:
-        """Scans from the segment that holds the recovery point."""
+        """Scan the log from the first unflushed segment on, and truncate it at the first invalid batch or gap."""
         loaded.changed = True
         segments = loaded.segments
-        damage = Damage(self.pool, self.directory)
+        quarantine = Damage(self.pool, self.directory)
         first = first_unflushed([segment.base_offset for segment in segments], loaded.recovery_point)
         base_offset, flushed_upto = segments[first].base_offset, loaded.recovery_point
         self.load_producers(loaded, base_offset, trust_absence=False, flushed_upto=flushed_upto)
         unsaved_bytes = 0
-        for number in range(first, len(segments)):
-            segment = segments[number]
-            if number > first and not self._follows(segment, loaded):
-                damage.note(f"the next segment begins at {segment.base_offset}")
-                self._drop_after(loaded, number - 1, damage)
+        for index in range(first, len(segments)):
+            segment = segments[index]
+            if index > first and not self._is_contiguous(segment, loaded):
+                quarantine.note(f"the next segment starts at offset {segment.base_offset}")
+                self._quarantine_after(loaded, index - 1, quarantine)
                 break
             unsaved_bytes += segment.size
             if loaded.producers.is_snapshot_due(unsaved_bytes):
-                with suppress(OSError):  # the next recovery looks further back
+                with suppress(OSError):  # without this snapshot, the next recovery replays more
                     self._save_snapshot(loaded, segment.base_offset)
                 unsaved_bytes = 0
-            if self._recover_segment(segment, loaded, damage):
-                self._drop_after(loaded, number, damage)
+            if self._recover_segment(segment, loaded, quarantine):
+                self._quarantine_after(loaded, index, quarantine)
                 break
             if segment.sealed:
-                with suppress(OSError):  # a log can be read on a full disk; the next flush writes the indexes
+                # a log must be readable on a full disk; the next flush writes the indexes
+                with suppress(OSError):
                     segment.seal()
-        damage.report(loaded.log_end_offset)
+        quarantine.report(loaded.log_end_offset)
         loaded.ends.truncate_end(loaded.log_end_offset)
         if flushed_upto > loaded.log_end_offset and flushed_upto in loaded.snapshots:
             self._remove_snapshot(loaded, flushed_upto)
@@ -338,15 +348,14 @@ class Loader:
         if first == len(segments) - 1 and loaded.recovery_point == loaded.log_end_offset:
             epochs = loaded.epochs
             is_same = segments[first].adopt_indexes() and not (epochs.unsaved or epochs.unsynced)
-            # The process that died may have replaced the file of aborted transactions, and not synced it.
+            # The crashed process may have replaced the transaction index without syncing it.
             loaded.changed = not is_same or loaded.truncated_bytes > 0 or any(segments[first].aborted)
 
-    def _follows(self, segment: Segment, loaded: RecoveredLog) -> bool:
-        """Whether a segment goes on where the one before it ends.
+    def _is_contiguous(self, segment: Segment, loaded: RecoveredLog) -> bool:
+        """Return whether `segment` continues where the recovered part of the log ends.
 
-        A machine may lose the last writes to one file and keep a later file. What is behind the hole goes too: a log
-        is all or a first part of what was written to it, on that replicas rely. Compaction makes holes of its own
-        (segment_ends.py).
+        A machine crash can lose the last writes to one file and keep a later file. Everything after such a gap has to
+        go (invariant 2). Compaction leaves legitimate gaps, which segment_ends.py distinguishes from losses.
         """
         base, end_offset = segment.base_offset, loaded.log_end_offset
         if self.compacted and base > end_offset:
@@ -354,33 +363,33 @@ class Loader:
         return base == end_offset
 
     def _save_snapshot(self, loaded: RecoveredLog, offset: int) -> None:
-        """Writes the producers as they are before a segment, so that the next recovery of it does not look further back."""
+        """Snapshot the producer state at a segment's base offset, so that the next recovery need not replay earlier ones."""
         if offset and offset not in loaded.snapshots:
             path = f"{self.directory}/{offset_name(offset)}{SNAPSHOT_SUFFIX}"
             self.pool.files.atomic_write(path, loaded.producers.encode())
             loaded.snapshots.append(offset)
             loaded.snapshots.sort()
 
-    def _recover_segment(self, segment: Segment, loaded: RecoveredLog, damage: Damage) -> bool:
-        """Makes the indexes anew and takes in every batch up to the first bad one; whether there was one."""
+    def _recover_segment(self, segment: Segment, loaded: RecoveredLog, quarantine: Damage) -> bool:
+        """Rebuild the indexes and replay the batches of a segment. Return whether it was truncated at an invalid batch."""
         state, epochs = loaded.producers, loaded.epochs
         file = segment.handle.open()
         end = segment.size
         segment.reset_indexes()
         segment.aborted.clear()
-        valid = taken_out = 0
-        failed_markers: list[tuple[int, int]] = []  # where they begin and end
+        valid = removed_bytes = 0
+        failed_markers: list[tuple[int, int]] = []  # (start, end) positions
         next_offset = segment.base_offset
         for position, header, batch in self._scan(file, 0, end, verify=True):
             if header.is_control and header.attributes & CODEC_MASK:
                 valid = position + len(batch)
                 failed_markers.append((position, valid))
-                taken_out += len(batch)
+                removed_bytes += len(batch)
                 continue
             if header.base_offset < next_offset or header.last_offset - segment.base_offset >= 1 << 31:
                 break
             next_offset = header.next_offset
-            segment.note_batch(position - taken_out, len(batch), header.last_offset, header.max_timestamp)
+            segment.note_batch(position - removed_bytes, len(batch), header.last_offset, header.max_timestamp)
             if header.partition_leader_epoch > epochs.latest:
                 epochs.note(header.partition_leader_epoch, header.base_offset)
             if header.producer_id >= 0:
@@ -392,17 +401,17 @@ class Loader:
         loaded.log_end_offset = next_offset
         state.map_end = next_offset
         segment.size = valid
-        is_cut = valid < end and not is_blank(file, valid, end)
-        if is_cut:
-            damage.note(
-                f"there is no valid batch at byte {valid} of {offset_name(segment.base_offset)}{LOG_SUFFIX}"
+        is_truncated = valid < end and not is_blank(file, valid, end)
+        if is_truncated:
+            quarantine.note(
+                f"no valid batch at byte {valid} of {offset_name(segment.base_offset)}{LOG_SUFFIX}"
             )
-            damage.next_offset = end_of_batches(file, valid, end)
-            damage.keep_tail(segment, end, next_offset)
+            quarantine.next_offset = end_of_batches(file, valid, end)
+            quarantine.keep_tail(segment, end, next_offset)
         elif valid < end and not self.limits.preallocate_bytes:
             logger.warning(
-                "%s ends at offset %d, and %d bytes of zeros stood behind it: if the machine has stopped, records were there"
-                " that it had not written to the disk yet, and they are lost here",
+                "Log %s ends at offset %d, followed by %d bytes of zeros: if the machine crashed, these were unflushed"
+                " records, and this replica has lost them",
                 self.directory,
                 next_offset,
                 end - valid,
@@ -411,17 +420,19 @@ class Loader:
             loaded.truncated_bytes += end - valid
             segment.trim()
         if failed_markers:
-            self._take_out(failed_markers, segment)
-            loaded.truncated_bytes += taken_out
-        return is_cut
+            self._remove_failed_markers(failed_markers, segment)
+            loaded.truncated_bytes += removed_bytes
+        return is_truncated
 
-    def _take_out(self, failed_markers: list[tuple[int, int]], segment: Segment) -> None:
-        """Writes the segment anew without markers that were compressed. Commits up to 6b1df3b9 wrote such ones where a topic
-        had a codec of its own, and gave their offsets to the records that came next. Raises: OSError.
+    def _remove_failed_markers(self, failed_markers: list[tuple[int, int]], segment: Segment) -> None:
+        """Rewrite a segment without its compressed transaction markers.
+
+        Commits up to 6b1df3b9 wrote such markers to topics with their own `compression.type`. The append then failed,
+        and the following records reused the marker's offset.
         """
         files, path = self.pool.files, segment.handle.path
-        source, beside = segment.handle.open(), path + ".tmp"
-        target = files.open(beside, create=True)
+        source, temporary = segment.handle.open(), path + ".tmp"
+        target = files.open(temporary, create=True)
         try:
             position = size = 0
             for begin, end in [*failed_markers, (segment.size, segment.size)]:
@@ -432,36 +443,36 @@ class Loader:
                 position = end
             target.fsync()
         except OSError:
-            files.unlink(beside)  # a disk that is nearly full has other logs, too
+            files.unlink(temporary)  # other logs need the space if the disk is nearly full
             raise
         finally:
             target.close()
         segment.handle.close()
-        files.rename(beside, path)
+        files.rename(temporary, path)
         segment.size = size
         logger.warning(
-            "%s had %d markers of transactions that had failed to end: they are taken out",
-            self.directory,
+            "Removed %d transaction markers from log %s: they were left by appends that failed",
             len(failed_markers),
+            self.directory,
         )
 
-    def _drop(self, loaded: RecoveredLog, doomed: list[Segment], damage: Damage) -> None:
-        for segment in doomed:
+    def _quarantine_segments(self, loaded: RecoveredLog, segments: list[Segment], quarantine: Damage) -> None:
+        for segment in segments:
             loaded.truncated_bytes += segment.size
-            damage.keep_segment(segment)
+            quarantine.keep_segment(segment)
 
-    def _drop_after(self, loaded: RecoveredLog, number: int, damage: Damage) -> None:
-        self._drop(loaded, loaded.segments[number + 1 :], damage)
-        del loaded.segments[number + 1 :]
+    def _quarantine_after(self, loaded: RecoveredLog, index: int, quarantine: Damage) -> None:
+        self._quarantine_segments(loaded, loaded.segments[index + 1 :], quarantine)
+        del loaded.segments[index + 1 :]
         loaded.segments[-1].sealed = False
         for offset in [offset for offset in loaded.snapshots if offset > loaded.log_end_offset]:
             self._remove_snapshot(loaded, offset)
 
 
 def first_unflushed(bases: list[int], recovery_point: int) -> int:
-    """Number of the first segment of which something may not be durable: the one that holds the last flushed record.
+    """Return the index of the first segment that may not be fully durable: the one with the last flushed record.
 
-    Its batches are, but it may have been sealed since, and its indexes written.
+    Even if all its batches are flushed, it may have been sealed since then, which writes its indexes.
     """
     return max(bisect_left(bases, recovery_point) - 1, 0)
 
@@ -469,10 +480,12 @@ def first_unflushed(bases: list[int], recovery_point: int) -> int:
 def scan(
     file: File, position: int, end: int, *, verify: bool
 ) -> Iterator[tuple[int, BatchHeader, memoryview]]:
-    """(position, header, bytes) of every whole batch from `position` on; stops at the first that is not one.
+    """Yield (position, header, bytes) for each batch from `position` on, and stop at an incomplete or invalid one.
 
-    verify: also at the first whose checksum is wrong. No length that stands in the file is believed further than `end`.
-    Raises: StartError at a message of format v0 or v1.
+    Checksums are checked only with `verify`. A corrupt length field never causes a read past `end`.
+
+    Raises:
+        StartError: The file contains a message in format v0 or v1.
     """
     while end - position >= HEADER_SIZE:
         chunk = memoryview(file.pread(min(SCAN_CHUNK, end - position), position))
@@ -499,13 +512,13 @@ def scan(
         if not at:
             return
         position += at
-    # What is left is shorter than a batch's header; an old message may be.
+    # The remainder is too short for a batch header, but it may be a legacy message.
     rest = memoryview(file.pread(end - position, position))
     refuse_legacy(rest[: LOG_OVERHEAD + int.from_bytes(rest[LOG_OVERHEAD - 4 : LOG_OVERHEAD], "big")])
 
 
 def end_of_batches(file: File, position: int, end: int) -> int:
-    """The offset behind the last of the batches from `position` on whose headers follow each other; 0 if there is none."""
+    """Return the offset after the last batch that can be reached from `position` with ascending offsets, or 0."""
     next_offset = 0
     try:
         for _, header, _ in scan(file, position, end, verify=False):
@@ -518,10 +531,11 @@ def end_of_batches(file: File, position: int, end: int) -> int:
 
 
 def refuse_legacy(batch: memoryview) -> None:
-    """Raises: StartError if it is a whole message of format v0 or v1, with the right checksum, and not just damage."""
+    """Raise StartError if `batch` is a complete v0 or v1 message with a valid checksum, rather than corrupt data."""
     if len(batch) >= LOG_OVERHEAD + LEGACY_OVERHEAD_MIN and batch[MAGIC_OFFSET] < MAGIC_V2:
         stated = int.from_bytes(batch[LOG_OVERHEAD:MAGIC_OFFSET], "big")
         if stated == zlib.crc32(batch[MAGIC_OFFSET:]):
             raise StartError(
-                f"a log holds message format v{batch[MAGIC_OFFSET]}, which is not served yet: the oldest is v2 (Kafka 0.11)"
+                f"the log contains message format v{batch[MAGIC_OFFSET]}, which is not supported on disk: "
+                "the oldest supported format is v2 (Kafka 0.11)"
             )

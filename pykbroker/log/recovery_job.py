@@ -1,9 +1,9 @@
-"""Recovery of a whole log before anybody uses it: a value that another thread may run.
+"""The recovery of one large log at startup, as a job for a worker thread.
 
-A log that rests is recovered when it is asked for, on the loop, and that is right for the many of which a crash left little
-to look at. For the others it would hold up the broker for as long as a gigabyte takes. So their turn comes before the broker
-serves: the log is opened, recovered, flushed and closed again as a clean stop would leave it. Its end offset is all that is
-kept of that, also by the checkpoints: a start that was interrupted does not begin anew.
+A deferred log is normally recovered on the event loop at first use, which is fine if there is little to scan. A large
+scan would block the broker, so it runs before the broker accepts requests. The job opens, recovers, flushes and closes
+the log, which leaves it as after a clean shutdown. Only the end offset is kept. It is checkpointed too, so that an
+interrupted startup does not repeat the work.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from pykbroker.log.segment import LOG_SUFFIX
 from pykbroker.machine.files import Files
 from pykbroker.partition_ids import TopicPartition
 
-LARGE_BYTES = 64 * 1024  # to scan: takes up to 2 ms where the batches are small
+LARGE_BYTES = 64 * 1024  # scanning this much takes up to 2 ms with small batches
 OPEN_FILES = 16
 
 
 @dataclass(slots=True)
 class RecoveryJob:
-    """recovery_point, log_start_offset, clean: as `Log.open` takes them. size: bytes to scan. scanned: so far."""
+    """The arguments for `Log.open`, with the number of bytes to scan (`size`) and the progress so far (`scanned`)."""
 
     files: Files
     key: TopicPartition
@@ -37,10 +37,7 @@ class RecoveryJob:
     scanned: int = 0
 
     def run(self, settings: TopicSettings, now_ms: int, pause: Callable[[], None]) -> int:
-        """Returns the log's end offset. pause: called every now and then; may raise to end it.
-
-        Raises: OSError, StartError, and what `pause` does.
-        """
+        """Recover the log and return its end offset. `pause` is called periodically, and may raise to abort the job."""
 
         def pace(count: int) -> None:
             self.scanned += count
@@ -68,7 +65,7 @@ class RecoveryJob:
 
 
 def bytes_to_scan(files: Files, path: str, recovery_point: int) -> int:
-    """How much a recovery of the log in directory `path` has to read. Raises: OSError."""
+    """Return the number of bytes that recovery has to read for the log at `path`."""
     names = [name for name, _ in files.listdir(path) if name.endswith(LOG_SUFFIX)]
     names = sorted(name for name in names if name.removesuffix(LOG_SUFFIX).isdigit())
     first = first_unflushed([int(name.removesuffix(LOG_SUFFIX)) for name in names], recovery_point)

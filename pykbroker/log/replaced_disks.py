@@ -1,30 +1,30 @@
-"""Is a log directory the one that its broker left, and are all of its logs still there?
+"""The detection of replaced disks and lost logs at startup, and the log incarnation. Kafka has no counterpart.
 
-A disk that is replaced, not mounted, or put back from a copy looks like any other, and a broker that leads with what it
-finds there would have all others cut their logs to it. So a broker of a cluster counts its runs, and notes the number in two
-places: in each log directory before it registers, and behind that in the znodes (server/znode_recovery/lost_logs.py). By
-that the next run knows:
+A disk that was replaced, not mounted or restored from a backup looks like any other. If the broker became the leader
+with such logs, all followers would truncate to them. So a broker in a cluster numbers its runs, from one startup to the
+next. It records the run in each log directory before it registers, and afterwards in the metadata store
+(server/znode_recovery/lost_logs.py). The next run compares the directory's number with the store's:
 
-    the latest number, or a later one       the directory is as this broker left it (later: the znodes are from a copy)
-    a smaller one                           it is older: a copy, or a disk that was away while the broker ran without it
-    no number                               Apache Kafka or an earlier commit wrote it last: it counts as whole
-    no meta.properties                      it is new
+    equal or higher       the directory is as the broker left it (if higher, the metadata was restored from a backup)
+    lower                 it is outdated: a backup, or a disk that was absent during a run
+    no number             Apache Kafka or an earlier pykbroker version used it last, and it counts as intact
+    no meta.properties    it is new
 
-**Lives.** A life of the logs is the time in which they lose nothing, and has the number of the run in which it began. The
-states of partitions name it, and by that it is decided who may lead (core/controller/leader_election.py). It ends when
+A *log incarnation* is a period in which the broker's logs lose no records. Its number is that of the run in which it
+began. Partition states record it, and leader election depends on it (core/controller/leader_election.py). It ends when:
 
-    the machine has stopped       before all was flushed: what the operating system calls this start of it stands with the
-                                  run's number. Records are lost with the machine, and not with the process
-    a directory is another one    of this run's number: a copy. Of one that is older or new the broker knows what it lacks,
-                                  and leaves the ISRs of that alone
-    a log is shorter than it was  than a checkpoint says; that is noticed when the log is opened
+1. The machine stopped before everything was flushed. A crash of only the process loses nothing, so the run file has the
+   operating system's boot ID to tell the two apart.
+2. A directory is a copy that was taken during the last run, which ended uncleanly. It has the right number but may lack
+   later records, so the run file also has the identity of its directory. (For an outdated or new directory, the broker
+   knows which logs are affected, and leaves only their ISRs.)
+3. A log is shorter than a checkpoint says. That is detected when the log is opened.
 
-A broker that is alone counts no runs. If it has several directories it notes there how many, so that it can say what is
-missing when one is not given any more.
+A log that is in a checkpoint but not on disk was removed by hand. After an unclean shutdown, recent logs are in no
+checkpoint yet, so it is unknown whether an assigned log that is absent was ever created.
 
-A copy that was taken during the latest run has its number, and may lack what came later. So the note says in which directory
-it was written, too. A log that a checkpoint names and nobody finds was removed by hand. A stop that is not clean leaves
-logs that no checkpoint names yet: of those that the broker is to have and has not, nobody knows whether they were ever made.
+A standalone broker does not number its runs. If it has several log directories, it records their number in them, so
+that it can report one that is no longer configured.
 """
 
 from __future__ import annotations
@@ -43,26 +43,29 @@ from pykbroker.partition_ids import TopicPartition
 
 RUN = "pykbroker.run"
 DIRECTORIES = "directories"
-BOOT_ID = "/proc/sys/kernel/random/boot_id"  # Linux; elsewhere it is not known
+BOOT_ID = "/proc/sys/kernel/random/boot_id"  # Linux only; elsewhere the boot ID is unknown
 LIFE = "life"
-UNSURE = "unsure"  # of earlier commits: something may be missing
-PLACE = "directory"  # as `Files.identity` tells it
-NONE = 0  # no run was counted
-FIRST_LIFE = 1  # also of logs whose lives nobody has counted so far
+UNSURE = "unsure"  # written by earlier versions: records may be missing
+PLACE = "directory"  # the key for the directory's `Files.identity`
+NONE = 0
+FIRST_LIFE = 1  # also for logs that have no recorded incarnation yet
 
 
 class LastRun(NamedTuple):
-    """What the znodes know of a broker. directories: how many it had."""
+    """A broker's last run and its number of log directories, as recorded in the metadata store."""
 
     run: int = NONE
     directories: int = 0
 
 
 class RunComparison(NamedTuple):
-    """The logs on the disk of a broker that misses some.
+    """The logs on the disks of a broker that may have lost some.
 
-    whole: as it left them. older: those in older directories, with the number of the run that these are from. missing: logs
-    that were removed, where others that are not here may never have been; None: all that are not here are lost.
+    Attributes:
+        intact: The logs that are as the broker left them.
+        outdated: The logs in outdated directories, each with the run that last used its directory.
+        missing: The logs that are known to be removed; other absent logs may never have existed. If None, every absent
+            log counts as lost.
     """
 
     whole: frozenset[TopicPartition]
@@ -71,43 +74,45 @@ class RunComparison(NamedTuple):
 
 
 def read_run(files: Files, path: str) -> int:
-    """Of the last run that used the directory; NONE if that is not known. Raises: OSError."""
+    """Return the last run that used the directory, or NO_RUN if it is unknown."""
     try:
-        return int(_noted(files, path).get("run", NONE))
+        return int(_read_run_file(files, path).get("run", NONE))
     except ValueError:
         return NONE
 
 
-def _noted(files: Files, path: str) -> dict[str, str]:
+def _read_run_file(files: Files, path: str) -> dict[str, str]:
     try:
         return parse_properties(files.read(f"{path}/{RUN}").decode())
     except (FileNotFoundError, ValueError):
         return {}
 
 
-def _write(files: Files, path: str, noted: Mapping[str, str]) -> None:
-    data = "".join(f"{name}={value}\n" for name, value in {"version": "0", **noted}.items())
+def _write_run_file(files: Files, path: str, recorded: Mapping[str, str]) -> None:
+    data = "".join(f"{name}={value}\n" for name, value in {"version": "0", **recorded}.items())
     files.atomic_write(f"{path}/{RUN}", data.encode())
 
 
 def noted_directories(files: Files, directories: list[LogDir]) -> int:
-    """How many a broker alone had in its last run; 1 if it did not say. Raises: StartError."""
-    most = 1
+    """Return the number of log directories in a standalone broker's last run, or 1 if it is not recorded."""
+    count = 1
     for each in directories:
         with start_errors(each.path):
-            noted = _noted(files, each.path).get(DIRECTORIES, "")
-        most = max(most, int(noted) if noted.isdecimal() else 1)
-    return most
+            recorded = _read_run_file(files, each.path).get(DIRECTORIES, "")
+        count = max(count, int(recorded) if recorded.isdecimal() else 1)
+    return count
 
 
 def note_directories(files: Files, directories: list[LogDir]) -> None:
-    """Durably. Raises: OSError."""
+    """Durably record the number of log directories in each of them."""
     for each in directories:
-        _write(files, each.path, _noted(files, each.path) | {DIRECTORIES: str(len(directories))})
+        _write_run_file(
+            files, each.path, _read_run_file(files, each.path) | {DIRECTORIES: str(len(directories))}
+        )
 
 
 def boot_id(files: Files) -> str:
-    """Of this start of the machine; empty if that is not known."""
+    """Return the ID of the machine's current boot, or "" if it is unknown."""
     try:
         return files.read(BOOT_ID).decode("ascii", "replace").strip()
     except OSError:
@@ -115,68 +120,69 @@ def boot_id(files: Files) -> str:
 
 
 def live_on(files: Files, directories: list[LogDir], died: bool) -> bool:
-    """Whether the logs have lost nothing since the last run noted itself. died: it has not ended cleanly.
+    """Return whether the logs have lost nothing since the last run, and set `is_original` on each directory.
 
-    Raises: OSError.
+    `died` is true if the last run ended uncleanly.
     """
-    machine, lives_on = boot_id(files), True
+    current_boot, continues = boot_id(files), True
     for each in directories:
         if not each.is_new:
-            last, here = _noted(files, each.path), files.identity(each.path)
-            each.is_in_place = last.get(PLACE, here) == here
-            is_same = each.is_in_place and machine != "" and last.get("boot") == machine
-            lives_on = lives_on and UNSURE not in last and (is_same or not died)
-    return lives_on
+            last, identity = _read_run_file(files, each.path), files.identity(each.path)
+            each.is_in_place = last.get(PLACE, identity) == identity
+            is_same = each.is_in_place and current_boot != "" and last.get("boot") == current_boot
+            continues = continues and UNSURE not in last and (is_same or not died)
+    return continues
 
 
 def noted_life(files: Files, directories: Iterable[str]) -> int:
-    """The life of the logs, as the latest run has noted it; 0 if it is not known. Raises: OSError."""
+    """Return the incarnation that the latest run recorded, or 0 if it is unknown."""
     latest = max(directories, key=lambda each: read_run(files, each), default=None)
-    life = "" if latest is None else _noted(files, latest).get(LIFE, "")
-    return int(life) if life.isdecimal() else 0
+    incarnation = "" if latest is None else _read_run_file(files, latest).get(LIFE, "")
+    return int(incarnation) if incarnation.isdecimal() else 0
 
 
 def begin_run(files: Files, directories: list[LogDir], last: LastRun, lives_on: bool) -> tuple[LastRun, int]:
-    """Note the next run in all directories, durably. lives_on: the logs that are left have lost nothing since the last one.
-    Returns that run, and the life of the logs. Raises: OSError.
+    """Durably record the next run in all directories, and return it with the log incarnation.
+
+    `keeps_incarnation` is true if the remaining logs have lost nothing since the last run.
     """
     run = max(last.run, *(read_run(files, each.path) for each in directories)) + 1
-    former = [each.path for each in directories if not each.is_new]
-    life = (noted_life(files, former) or FIRST_LIFE) if former and lives_on else run
+    existing = [each.path for each in directories if not each.is_new]
+    incarnation = (noted_life(files, existing) or FIRST_LIFE) if existing and lives_on else run
     for each in directories:
-        note = {"run": run, LIFE: life, PLACE: files.identity(each.path), "boot": boot_id(files)}
-        _write(files, each.path, {name: str(value) for name, value in note.items()})
-    return LastRun(run, len(directories)), life
+        fields = {"run": run, LIFE: incarnation, PLACE: files.identity(each.path), "boot": boot_id(files)}
+        _write_run_file(files, each.path, {name: str(value) for name, value in fields.items()})
+    return LastRun(run, len(directories)), incarnation
 
 
 def look(
     files: Files, directories: list[LogDir], last: LastRun, was_killed: bool = False
 ) -> RunComparison | None:
-    """What is here, if something may be missing; None if all is as the last run left it. Before `LogDirs.identify`.
+    """Return which logs are present, or None if nothing is missing. Call this before `LogManager.identify`.
 
-    was_killed: the last run has not ended cleanly, and its logs live on. Raises: OSError.
+    `was_killed` is true if the last run ended uncleanly but its incarnation continues.
     """
-    whole: set[TopicPartition] = set()
-    older: dict[TopicPartition, int] = {}
-    noted: set[TopicPartition] = set()
+    intact: set[TopicPartition] = set()
+    outdated: dict[TopicPartition, int] = {}
+    recorded: set[TopicPartition] = set()
     for each in directories:
         run = read_run(files, each.path)
         logs = _logs_in(files, each.path)
         if NONE < run < last.run:
-            older |= dict.fromkeys(logs, run)
+            outdated |= dict.fromkeys(logs, run)
             continue
         with suppress(ValueError):
-            noted |= read_offsets(files, each.path, RECOVERY_POINTS).keys()
-        whole |= {key for key, path in logs.items() if not was_killed or _has_segment(files, path)}
+            recorded |= read_offsets(files, each.path, RECOVERY_POINTS).keys()
+        intact |= {key for key, path in logs.items() if not was_killed or _has_segment(files, path)}
     is_same = len(directories) >= last.directories and not any(each.is_new for each in directories)
-    removed = frozenset(noted - whole)
-    if is_same and not older and not removed and not was_killed:
+    removed = frozenset(recorded - intact)
+    if is_same and not outdated and not removed and not was_killed:
         return None
-    return RunComparison(frozenset(whole), older, removed if is_same and not older else None)
+    return RunComparison(frozenset(intact), outdated, removed if is_same and not outdated else None)
 
 
 def _logs_in(files: Files, directory: str) -> dict[TopicPartition, str]:
-    """With their paths. A copy that is alone is the log, when its move was cut short (move_switch.py). Raises: OSError."""
+    """Return the path of each log. After an interrupted move, a future log on its own counts as the log (move_switch.py)."""
     logs: dict[TopicPartition, str] = {}
     for name, is_directory in files.listdir(directory):
         key = parse_log_name(name.rpartition(".")[0] if name.endswith(FUTURE) else name)
@@ -186,8 +192,8 @@ def _logs_in(files: Files, directory: str) -> dict[TopicPartition, str]:
 
 
 def _has_segment(files: Files, path: str) -> bool:
-    """Each log has one from its beginning."""
+    """Return whether the directory has a segment, as every log does from its creation."""
     try:
         return any(name.endswith(LOG_SUFFIX) for name, _ in files.listdir(path))
-    except OSError:  # whoever opens it tells of that
+    except OSError:  # opening the log reports the error
         return True

@@ -1,21 +1,19 @@
-"""Retention: which of a log's oldest segments go, and why.
+"""The retention rules: which of a log's oldest segments to delete. Kafka counterpart: UnifiedLog.deleteOldSegments.
 
-Theory of operation. Segments go whole, the oldest first, and the first one that has to stay ends the search. There are three
-reasons, looked for in this order, each in what the one before it left:
+Segments are deleted oldest first, until one has to stay. Three rules apply in this order, each to what the previous one
+left:
 
-1. it lies below the log start offset (DeleteRecords, or what a crash left of an earlier deletion);
-2. without it the log still has retention.bytes;
-3. its youngest record is older than retention.ms. Where records may be without timestamps, its file has to be as old;
-   whether they are is looked up (segment_ages.py) in a segment that would have to wait long for that.
+1. The segment is below the log start offset, after DeleteRecords or a deletion that a crash interrupted.
+2. The log still has retention.bytes without the segment.
+3. The segment's newest record is older than retention.ms. If records may lack timestamps, its file must be as old.
+   segment_ages.py checks the timestamps of a segment that would otherwise wait long for that.
 
-A follower deletes what its leader has, so for the first reason alone, also its last segment. (Each of Kafka's goes by its
-own clock: one that is wrong loses the records for all as soon as its broker leads.)
+Rules 2 and 3 apply only if cleanup.policy includes `delete`, and a limit of -1 disables its rule. A follower applies
+only rule 1, even to its last segment, and so deletes what its leader has deleted. (In Kafka each replica uses its own
+clock, so one with a wrong clock loses the records for everyone when it becomes the leader.)
 
-2 and 3 are for topics whose cleanup.policy has `delete`; one that is only compacted keeps what is old. Nothing at or above
-the high watermark goes, or the log would start where nobody may read yet. The active segment goes like every other when all
-of it is to go: a new, empty one is begun first, so that offsets go on. -1 bounds nothing.
-
-`breaches` decides and touches nothing, `delete_old_segments` does it. Kafka's counterpart is UnifiedLog.deleteOldSegments.
+Nothing at or above the high watermark is deleted, or the log would start at an offset that consumers cannot read yet.
+To delete the active segment, the log first rolls a new one, so that offsets continue.
 """
 
 from __future__ import annotations
@@ -28,23 +26,23 @@ from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.log import Log
 from pykbroker.log.segmented_log import REMOVED_AT_ONCE
 
-SOON_MS = 600_000  # what its file makes old enough within this time waits for it
+SOON_MS = 600_000  # no timestamp check is needed if the file's age will expire the segment this soon
 
 
 class Aging(Protocol):
-    """A segment as retention sees it; timestamps are looked up only where they decide."""
+    """What retention needs to know about a segment. Timestamps are read from disk only if they decide the outcome."""
 
     base_offset: int
     size: int
     max_timestamp: int
-    """As far as it is known without a look at the disk."""
+    """The largest timestamp that is known without reading the disk."""
 
     def retention_timestamp(self) -> int:
-        """ms, `max_timestamp` or later. Raises: OSError."""
+        """Return the time (ms) from which the segment's age counts, which is at least `max_timestamp`."""
 
 
 class Breach(NamedTuple):
-    """Segments that go for one reason, by their base offsets. next_offset: where the log begins without them."""
+    """The base offsets of segments that one rule deletes. `next_offset` is the log start offset afterwards."""
 
     bases: tuple[int, ...]
     next_offset: int
@@ -60,83 +58,80 @@ def breaches(
     now_ms: int,
     leads: bool = True,
 ) -> list[Breach]:
-    """What is to go, REMOVED_AT_ONCE at most. segments: all, the active one last. leads: this replica. Raises: OSError."""
+    """Return the segments to delete, at most DELETE_BATCH_SIZE, and change nothing. `segments` ends with the active one."""
     ends = [*(segment.base_offset for segment in segments[1:]), log_end_offset]
     deletable = sum(end <= high_watermark for end in ends)
     if deletable == len(segments) and not segments[-1].size:
-        deletable -= 1  # there must be one, and it is this one
+        deletable -= 1  # a log needs a segment, and this one is already empty
     deletable = min(deletable, REMOVED_AT_ONCE)
-    found: list[Breach] = []
-    gone = 0
+    result: list[Breach] = []
+    deleted = 0
 
-    def take(is_breached: Callable[[int], bool], reason: str) -> None:
-        nonlocal gone
-        first = gone
-        while gone < deletable and is_breached(gone):
-            gone += 1
-        if gone > first:
-            bases = tuple(segment.base_offset for segment in segments[first:gone])
-            found.append(Breach(bases, ends[gone - 1], reason))
+    def apply_rule(is_breached: Callable[[int], bool], reason: str) -> None:
+        nonlocal deleted
+        first = deleted
+        while deleted < deletable and is_breached(deleted):
+            deleted += 1
+        if deleted > first:
+            bases = tuple(segment.base_offset for segment in segments[first:deleted])
+            result.append(Breach(bases, ends[deleted - 1], reason))
 
-    take(
-        lambda number: (number + 1 < len(segments) or not leads) and ends[number] <= log_start_offset,
+    apply_rule(
+        lambda index: (index + 1 < len(segments) or not leads) and ends[index] <= log_start_offset,
         f"log start offset {log_start_offset} breach",
     )
     if not leads or "delete" not in settings.cleanup_policy:
-        return found
+        return result
     if settings.retention_bytes >= 0:
-        without = list(accumulate(segment.size for segment in segments[gone:]))  # as many bytes go with each
-        first, excess = gone, without[-1] - settings.retention_bytes
-        take(
-            lambda number: without[number - first] <= excess,
+        cumulative = list(accumulate(segment.size for segment in segments[deleted:]))  # cumulative sizes
+        first, excess = deleted, cumulative[-1] - settings.retention_bytes
+        apply_rule(
+            lambda index: cumulative[index - first] <= excess,
             f"log retention size {settings.retention_bytes} breach",
         )
     if settings.retention_ms >= 0:
         oldest_ms = now_ms - settings.retention_ms
-        take(
-            lambda number: (
-                segments[number].max_timestamp < oldest_ms
-                and segments[number].retention_timestamp() < oldest_ms
+        apply_rule(
+            lambda index: (
+                segments[index].max_timestamp < oldest_ms
+                and segments[index].retention_timestamp() < oldest_ms
             ),
             f"log retention time {settings.retention_ms}ms breach",
         )
-    return found
+    return result
 
 
 def all_stays(log: Log, now_ms: int) -> bool:
-    """Whether a glance tells that nothing is to go, as it does for nearly all logs."""
+    """Return True if a cheap check shows that there is nothing to delete, as it does for nearly all logs."""
     return len(log.segments) == 1 and not log.aside and stays(log.segments[0], log.settings, now_ms)
 
 
-def stays(only: Aging, settings: TopicSettings, now_ms: int) -> bool:
-    """The same for the only segment of a log."""
-    if not only.size or "delete" not in settings.cleanup_policy:
+def stays(segment: Aging, settings: TopicSettings, now_ms: int) -> bool:
+    """Return True if a log's only segment certainly stays."""
+    if not segment.size or "delete" not in settings.cleanup_policy:
         return True
-    is_young = settings.retention_ms < 0 or only.max_timestamp >= now_ms - settings.retention_ms
-    return is_young and settings.retention_bytes != 0  # without it, the log would have no bytes
+    is_young = settings.retention_ms < 0 or segment.max_timestamp >= now_ms - settings.retention_ms
+    return is_young and settings.retention_bytes != 0  # only a limit of 0 bytes deletes the only segment
 
 
 def delete_old_segments(log: Log, high_watermark: int, now_ms: int, leads: bool = True) -> list[Breach]:
-    """Takes what is to go out of the log; its files wait in `log.aside`. Returns what went; there may be more then.
+    """Remove the expired segments from the log, and return them. Their files wait in `log.files_to_delete`.
 
-    Raises: OSError; the next call goes on from there.
+    There may be more to delete afterwards. After an OSError, the next call continues where this one stopped.
     """
-    found = breaches(
+    result = breaches(
         log.segments, log.log_start_offset, log.log_end_offset, high_watermark, log.settings, now_ms, leads
     )
-    if found:
-        next_offset = found[-1].next_offset
+    if result:
+        next_offset = result[-1].next_offset
         if next_offset == log.log_end_offset:
             log.roll(next_offset, now_ms)
         log.advance_start(next_offset)
-    return found
+    return result
 
 
 def in_doubt(log: Log, now_ms: int) -> bool:
-    """Is retention.ms over for the oldest segment by its timestamps, not by its file, and nobody knows which to believe?
-
-    Raises: OSError.
-    """
+    """Return whether the oldest segment has expired by its timestamps but not by its file, and is not checked yet."""
     settings, segment = log.settings, log.segments[0]
     if "delete" not in settings.cleanup_policy or settings.retention_ms < 0 or not segment.size:
         return False

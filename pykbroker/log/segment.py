@@ -1,11 +1,10 @@
-"""One segment of a log: a file of record batches and its two indexes.
+"""One segment of a log: a file of record batches, and its indexes. Kafka counterpart: LogSegment.
 
-Appends go to the end that `size` states, which may lie before the end of the file: behind it can stand zeros that
-were preallocated, or what a failed write left. Positions are found by the offset index and a walk over batch headers
-from there. Reads return whole batches. Where one ended is remembered for a few readers, so that a consumer that reads
-on pays neither the lookup nor the walk.
+Appends write at position `size`. The file may be longer, because of preallocated zeros or the remains of a failed
+write. A read looks up a position in the offset index, scans batch headers from there, and returns complete batches. The
+segment caches where recent reads ended, so a sequential consumer needs neither the lookup nor the scan.
 
-Nothing here waits, locks or knows the time; one thread calls it.
+A segment is sealed once it receives no more batches. It belongs to one thread, and never waits, locks or reads a clock.
 """
 
 from __future__ import annotations
@@ -27,29 +26,29 @@ LOG_SUFFIX = ".log"
 INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
 TXN_INDEX_SUFFIX = ".txnindex"
-DELETED_SUFFIX = ".deleted"  # behind those above: the file is to be removed
+DELETED_SUFFIX = ".deleted"  # appended to one of the suffixes above when the file awaits deletion
 SEGMENT_SUFFIXES = (LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 
-# base_offset, batch_length, last_offset_delta, max_timestamp: what a walk needs of a header
-STEP = Struct(">qi11xi8xq")
-STEP_SIZE = STEP.size
-WALK_CHUNK = 8 * 1024  # bytes read at once while walking headers
-REMEMBERED_ENDS = 16  # readers whose place is known
+# The header fields that a scan needs: base_offset, batch_length, last_offset_delta, max_timestamp
+SCAN_FIELDS = Struct(">qi11xi8xq")
+SCAN_FIELDS_SIZE = SCAN_FIELDS.size
+WALK_CHUNK = 8 * 1024  # bytes per read while scanning headers
+REMEMBERED_ENDS = 16  # the number of sequential readers whose position is cached
 
 IndexT = TypeVar("IndexT", OffsetIndex, TimeIndex)
 
 
 def offset_name(offset: int) -> str:
-    """Kafka's name of a file that belongs to an offset."""
+    """Return the file name, without suffix, that Kafka uses for `offset`."""
     return f"{offset:020d}"
 
 
 class NoBatch(OSError):
-    """The disk has given what it has, and that is no batch."""
+    """The read succeeded, but the data is not a valid batch."""
 
 
 class BatchPosition(NamedTuple):
-    """A batch in a segment's file."""
+    """The location, offsets and largest timestamp of a batch in a segment file."""
 
     position: int
     size: int
@@ -58,15 +57,15 @@ class BatchPosition(NamedTuple):
     max_timestamp: int  # ms
 
 
-_new_place = tuple.__new__  # twice as fast as Place(...), and a walk makes many
+_new_tuple = tuple.__new__  # twice as fast as BatchPosition(...), and a scan creates many
 
 
 class SegmentLimits(NamedTuple):
-    """How densely and how far batches are indexed, and how a segment's file begins."""
+    """The index and preallocation settings of a segment."""
 
     interval_bytes: int  # index.interval.bytes
     index_bytes: int  # segment.index.bytes: the size at which an index file is full
-    preallocate_bytes: int = 0  # length of a new segment's file
+    preallocate_bytes: int = 0  # the initial length of a new segment file
 
     @classmethod
     def of(cls, settings: TopicSettings) -> SegmentLimits:
@@ -75,15 +74,15 @@ class SegmentLimits(NamedTuple):
 
 
 class Segment:
-    """A segment and what is known of it. `prefix` is its path without suffix."""
+    """One segment of a log. `prefix` is the path of its files without their suffixes."""
 
     __slots__ = (
-        "_ends",
+        "_bytes_since_entry",
         "_index",
+        "_is_torn",
         "_pool",
-        "_since_entry",
+        "_read_positions",
         "_times",
-        "_torn",
         "aborted",
         "base_offset",
         "created_ms",
@@ -111,70 +110,71 @@ class Segment:
         suffix: str = "",
     ) -> None:
         self._pool = pool
-        self.suffix = suffix  # behind the names of the files, while they are not part of a log
+        self.suffix = suffix  # appended to the file names during compaction (segment_swap.py)
         self.prefix = f"{directory}/{offset_name(base_offset)}"
         self.base_offset = base_offset
-        self.size = size  # bytes of whole, valid batches
+        self.size = size  # bytes of complete, valid batches
         self.created_ms = now_ms
-        # Bytes whose batches all state a time, as log/segment_ages.py has found; 0: not all do; None: nobody has looked.
+        # The size at which segment_ages.py found a timestamp in every batch. 0: a batch has none. None: not checked.
         self.dated_upto: int | None = None
         self.handle = Handle(pool, self.prefix + LOG_SUFFIX + suffix)
         self.limits = limits
         self.aborted = AbortedIndex(pool.files, self.prefix + TXN_INDEX_SUFFIX + suffix)
         self.indexes_full = False
-        self.sealed = False  # gets no more batches
+        self.sealed = False  # receives no more batches
         self._index: OffsetIndex | None = None if size else OffsetIndex()
         self._times: TimeIndex | None = None if size else TimeIndex()
-        self._since_entry = 0
-        self._torn = False
-        self._ends: dict[int, int] = {}  # offset that a reader asks for next: position
+        self._bytes_since_entry = 0
+        self._is_torn = False
+        self._read_positions: dict[
+            int, int
+        ] = {}  # the offset that a reader will request next -> its position
         self.max_timestamp = -1  # known once the time index is loaded
         self.max_timestamp_offset = base_offset
-        # The max_timestamp of the first batch; None: there is none, or nobody has looked.
+        # The max_timestamp of the first batch, or None if the segment is empty or it was not read yet.
         self.roll_timestamp: int | None = None
 
     def create(self) -> None:
-        """Makes the file, empty. Raises: OSError, and there is none.
+        """Create the empty segment file. If this raises OSError, the file was not created.
 
-        Once it is there, the segment counts, whatever fails: the disk may refuse to remove it, and at the next start an
-        empty segment that was left behind would hide what the one before it has got since.
+        Once the file exists, the segment must join the log whatever else fails. The disk might refuse to remove it, and
+        at the next startup a leftover empty segment would hide the records that the previous one has received since.
         """
         file = self.handle.open(create=True)
         try:
             file.truncate(0)
             if self.limits.preallocate_bytes:
-                # The file's length only; blocks come with what is written, as in Kafka.
+                # As in Kafka, this only sets the length. Blocks are allocated by the writes.
                 file.truncate(self.limits.preallocate_bytes)
         except OSError:
-            self._torn = True
+            self._is_torn = True
 
-    # appending
+    # Appending
 
     def append(self, buffers: Sequence[Buffer], length: int, last_offset: int, max_timestamp: int) -> None:
-        """Writes `buffers` (`length` bytes of whole batches) at the end.
+        """Append `buffers`, which hold `length` bytes of complete batches.
 
-        Raises: OSError; the segment is then as it was, and takes the next append as if nothing had happened.
+        If this raises OSError, the segment is unchanged and accepts further appends.
         """
         position = self.size
         if self._times is None:
-            self._load_indexes()  # or the largest timestamp would not be noted at the end
-        if self._torn:
+            self._load_indexes()  # otherwise the time index would miss the largest timestamp
+        if self._is_torn:
             self._repair()
         file = self.handle.open()
         try:
             file.pwritev(buffers, length, position)
         except OSError:
-            self._torn = True
+            self._is_torn = True
             self._repair_if_possible()
             raise
         self.size = position + length
         self.note_batch(position, length, last_offset, max_timestamp)
 
     def begin_with(self, path: str, first: Buffer, size: int, last_offset: int, max_timestamp: int) -> None:
-        """The file at `path` takes the place of this segment's, which is empty. It holds `size` bytes of whole batches, once
-        `first` is written over their beginning.
+        """Replace this segment's empty file with the one at `path`, after overwriting its start with `prefix`.
 
-        Raises: OSError; the segment is then as it was.
+        The file then holds `size` bytes of complete batches. If this raises OSError, the segment is unchanged.
         """
         handle = Handle(self._pool, path)
         try:
@@ -187,35 +187,35 @@ class Segment:
             raise
         handle.path = self.handle.path
         self.handle.retire()
-        self.handle, self.size, self._torn = handle, size, False
+        self.handle, self.size, self._is_torn = handle, size, False
         self.note_batch(0, size, last_offset, max_timestamp)
 
     def add_entry(self, last_offset: int, position: int) -> None:
-        """An index entry for the batch at `position`, which ends with `last_offset`."""
+        """Add index entries for the batch at `position`, which ends with `last_offset`."""
         index, times = self.index, self.times
         index.append(last_offset - self.base_offset, position)
         times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
-        self._since_entry = 0
-        self._look_whether_full(index, times)
+        self._bytes_since_entry = 0
+        self._update_indexes_full(index, times)
 
-    def _look_whether_full(self, index: OffsetIndex, times: TimeIndex) -> None:
-        room = self.limits.index_bytes
+    def _update_indexes_full(self, index: OffsetIndex, times: TimeIndex) -> None:
+        max_bytes = self.limits.index_bytes
         self.indexes_full = (
-            len(index) >= room // OFFSET_ENTRY_SIZE or len(times) >= room // TIME_ENTRY_SIZE - 1
+            len(index) >= max_bytes // OFFSET_ENTRY_SIZE or len(times) >= max_bytes // TIME_ENTRY_SIZE - 1
         )
 
     def _repair(self) -> None:
-        """Cuts off what a failed write left behind the end."""
+        """Truncate the remains of a failed write."""
         self.handle.open().truncate(self.size)
-        self._torn = False
+        self._is_torn = False
 
     def _repair_if_possible(self) -> None:
         try:
             self._repair()
         except OSError:
-            return  # stays torn: the next append tries again before it writes
+            return  # still torn: the next append tries again before it writes
 
-    # finding and reading
+    # Lookups and reads
 
     @property
     def index(self) -> OffsetIndex:
@@ -232,36 +232,38 @@ class Segment:
         return self._times
 
     def locate(self, offset: int) -> BatchPosition | None:
-        """The first batch whose last offset is at or above `offset`, None if the segment ends before."""
-        for place in self.walk(self.index.lookup(offset - self.base_offset)):
-            if place.last_offset >= offset:
-                return place
+        """Return the first batch whose last offset is at least `offset`, or None if the segment ends before it."""
+        for batch in self.walk(self.index.lookup(offset - self.base_offset)):
+            if batch.last_offset >= offset:
+                return batch
         return None
 
     def walk(self, position: int) -> Iterator[BatchPosition]:
-        """Every batch that begins at `position` or behind, by its header; checks no checksum.
+        """Yield the batches from `position` on, reading only their headers and verifying no checksums.
 
-        There may be any pause between two of them. Raises: OSError: EIO where the file holds no batch, ESTALE when the
-        segment has left its log.
+        The caller may pause between batches for any length of time.
+
+        Raises:
+            OSError: EIO if the data is not a batch, or ESTALE if the segment has been removed from its log.
         """
         limit = self.size
         chunk = b""
         chunk_start = position
         while position < limit:
             at = position - chunk_start
-            if at + STEP_SIZE > len(chunk):
+            if at + SCAN_FIELDS_SIZE > len(chunk):
                 chunk = self.handle.open().pread(min(WALK_CHUNK, self.size - position), position)
                 chunk_start, at = position, 0
-                if len(chunk) < STEP_SIZE:
-                    raise self._damaged(position)
-            base_offset, length, delta, timestamp = STEP.unpack_from(chunk, at)
+                if len(chunk) < SCAN_FIELDS_SIZE:
+                    raise self._corrupt_at(position)
+            base_offset, length, delta, timestamp = SCAN_FIELDS.unpack_from(chunk, at)
             size = length + LOG_OVERHEAD
             if size < HEADER_SIZE or position + size > self.size:
-                raise self._damaged(position)
-            yield _new_place(BatchPosition, (position, size, base_offset, base_offset + delta, timestamp))
+                raise self._corrupt_at(position)
+            yield _new_tuple(BatchPosition, (position, size, base_offset, base_offset + delta, timestamp))
             position += size
 
-    def _damaged(self, position: int) -> OSError:
+    def _corrupt_at(self, position: int) -> OSError:
         return NoBatch(errno.EIO, f"no record batch at byte {position}", self.handle.path)
 
     def read(
@@ -273,18 +275,17 @@ class Segment:
         min_one: bool,
         at_once: int | None = None,
     ) -> bytes | FileSlice | None:
-        """Whole batches from the one that holds `offset`, at most `max_bytes`, none from position `end` on.
+        """Return complete batches from the one that contains `offset`, up to `max_bytes` and the position `end`.
 
-        end_offset: the offset that `end` stands for. min_one: the first batch comes even if it is larger than `max_bytes`.
-        at_once: more bytes than these are not read now. None: all are.
-        Returns b"" if the limits leave nothing, None if the segment ends before `offset`.
+        Return b"" if the limits allow nothing, and None if the segment ends before `offset`. `end_offset` is the offset
+        at `end`. See `Log.read_or_slice` for the other arguments.
         """
-        start = self._ends.pop(offset, None)
+        start = self._read_positions.pop(offset, None)
         if start is None:
-            place = self.locate(offset)
-            if place is None:
+            batch = self.locate(offset)
+            if batch is None:
                 return None
-            start = place.position
+            start = batch.position
         if start >= end:
             return b"" if start < self.size else None
         stop, next_offset = end, end_offset
@@ -292,95 +293,93 @@ class Segment:
             stop, next_offset = self._last_boundary(start, max_bytes, min_one)
             if stop == start:
                 return b""
-        if len(self._ends) >= REMEMBERED_ENDS:
-            self._ends.clear()
-        self._ends[next_offset] = stop
+        if len(self._read_positions) >= REMEMBERED_ENDS:
+            self._read_positions.clear()
+        self._read_positions[next_offset] = stop
         if at_once is not None and stop - start > at_once:
             return FileSlice(self.handle, start, stop - start, next_offset)
         data = self.handle.open().pread(stop - start, start)
         if len(data) < stop - start:
-            raise self._damaged(start + len(data))
+            raise self._corrupt_at(start + len(data))
         return data
 
     def _last_boundary(self, start: int, max_bytes: int, min_one: bool) -> tuple[int, int]:
-        """(position, offset there) of the last end of a batch within `max_bytes` behind `start`."""
+        """Return the position and offset of the last batch boundary within `max_bytes` after `start`."""
         limit = start + max_bytes
-        for place in self.walk(max(self.index.boundary_at_or_before(limit), start)):
-            position, size, base_offset, last_offset, _ = place
+        for batch in self.walk(max(self.index.boundary_at_or_before(limit), start)):
+            position, size, base_offset, last_offset, _ = batch
             if position + size <= limit:
                 continue
             if position == start and min_one:
                 return position + size, last_offset + 1
             return position, base_offset
-        raise AssertionError("the segment ends before a limit that lies inside it")
+        raise AssertionError("the scan ended before a limit that is inside the segment")
 
     def next_offset(self) -> int:
-        """The offset behind the last batch, found from the last index entry on.
-
-        Raises: OSError where the file does not hold whole batches.
-        """
+        """Return the offset after the last batch. Raise OSError if the file does not end with a complete batch."""
         last = self.base_offset - 1
         if self.size:
-            for place in self.walk(self.index.positions[-1] if self.index.positions else 0):
-                last = place.last_offset
+            for batch in self.walk(self.index.positions[-1] if self.index.positions else 0):
+                last = batch.last_offset
         return last + 1
 
     def position_of_timestamp(self, timestamp: int, from_offset: int) -> int:
-        """Where to look from on for the first batch that reaches `timestamp` and holds offsets from `from_offset` on."""
+        """Return the position at which to start scanning for a record at or after both `timestamp` and `from_offset`."""
         return self.index.lookup(max(self.times.lookup(timestamp), from_offset - self.base_offset))
 
     def largest_timestamp(self) -> int:
-        """The largest timestamp of all batches, -1 if none has one."""
+        """Return the largest timestamp of all batches, or -1 if none has one."""
         if self._times is None and self.max_timestamp < 0:
             self._load_indexes()
         return self.max_timestamp
 
     def retention_timestamp(self) -> int:
-        """What its age is counted from: the largest timestamp, or when the file was last written to, if that is later and
-        not all records are known to have a timestamp.
+        """Return the time from which retention counts the segment's age.
 
-        Indexes of a segment that nobody uses are only looked at: a thousand idle logs must not fill the memory with them.
-        Raises: OSError.
+        That is the largest timestamp if every batch is known to have one, and otherwise the later of it and the file's
+        modification time. An idle active segment drops its indexes again, so that thousands of idle logs do not fill
+        the memory.
         """
         idle = self._times is None and not self.sealed
-        newest = self.largest_timestamp()
+        largest = self.largest_timestamp()
         if idle:
             self.drop_indexes()
-        return newest if newest >= 0 and self.dated_upto == self.size else max(newest, self.modified_ms())
+        return largest if largest >= 0 and self.dated_upto == self.size else max(largest, self.modified_ms())
 
     def first_timestamp(self) -> int:
-        """max_timestamp of the first batch, -1 if there is none: what rolling by time goes by."""
+        """Return the max_timestamp of the first batch, or -1 if the segment is empty. Time-based rolling uses it."""
         if self.roll_timestamp is None:
             if not self.size:
                 return -1
             self.roll_timestamp = next(self.walk(0)).max_timestamp
         return self.roll_timestamp
 
-    # indexes on disk
+    # Index files
 
     def _load_indexes(self) -> None:
-        """Reads both files; where one is missing or makes no sense, both are made again from the batches' headers."""
+        """Load the offset and time indexes. If either is missing or corrupt, rebuild both."""
         index = self._read_index(INDEX_SUFFIX, OffsetIndex.decode)
         times = self._read_index(TIME_INDEX_SUFFIX, TimeIndex.decode)
         if index is None or times is None or not self._are_usable(index, times):
             self.rebuild_indexes()
             return
         self._index, self._times = index, times
-        self._look_whether_full(index, times)
-        self._note_loaded()
+        self._update_indexes_full(index, times)
+        self._report_index_memory()
         if times.timestamps and times.timestamps[-1] > self.max_timestamp:
             self.max_timestamp = times.timestamps[-1]
             self.max_timestamp_offset = self.base_offset + times.offsets[-1]
 
     def _are_usable(self, index: OffsetIndex, times: TimeIndex) -> bool:
-        """Not if they point behind the end, or are empty although batches have timestamps. A power cut leaves empty ones
-        where they were made anew of a flushed segment, since nobody syncs those.
+        """Return False if the offset index points past the end, or the time index is wrongly empty.
+
+        Rebuilt indexes of a flushed segment are never synced, so a power failure can leave them empty.
         """
         if index.positions and index.positions[-1] >= self.size:
             return False
         return bool(times.timestamps) or self.first_timestamp() < 0
 
-    def _note_loaded(self) -> None:
+    def _report_index_memory(self) -> None:
         size = len(self._index or ()) * OFFSET_ENTRY_SIZE + len(self._times or ()) * TIME_ENTRY_SIZE
         self._pool.note_loaded(self, size)
 
@@ -391,45 +390,46 @@ class Segment:
             return None
 
     def rebuild_indexes(self) -> None:
-        """Makes both indexes from the headers of all batches."""
+        """Rebuild the offset and time indexes from the batch headers."""
         self.reset_indexes()
         try:
-            for place in self.walk(0):
-                self.note_batch(place.position, place.size, place.last_offset, place.max_timestamp)
+            for batch in self.walk(0):
+                self.note_batch(batch.position, batch.size, batch.last_offset, batch.max_timestamp)
         except NoBatch:
-            raise  # what stands before can be read, and another walk would come no further
+            # keep the partial indexes: earlier batches are readable, and a new scan would stop here too
+            raise
         except OSError:
-            # By the timestamps of a first part, retention would take the segment too early.
+            # With only the earlier timestamps, retention would delete the segment too soon.
             self._index = self._times = None
             self.max_timestamp = -1
             raise
         if self.sealed:
-            with suppress(OSError):  # to read a log takes no room on its disk; a flush writes them
+            with suppress(OSError):  # reading must work on a full disk; a flush writes them later
                 self.save_indexes()
-            self._note_loaded()
+            self._report_index_memory()
 
     def reset_indexes(self) -> None:
         self._index, self._times = OffsetIndex(), TimeIndex()
-        self._since_entry = 0
+        self._bytes_since_entry = 0
         self.indexes_full = False
         self.max_timestamp = -1
         self.max_timestamp_offset = self.base_offset
         self.roll_timestamp = None
-        self._ends.clear()
+        self._read_positions.clear()
 
     def note_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """A batch stands in the file there: when it is from, and where it is found."""
+        """Update the timestamps and indexes for a batch that was written at `position`."""
         if position == 0:
             self.roll_timestamp = max_timestamp
         if max_timestamp > self.max_timestamp:
             self.max_timestamp = max_timestamp
             self.max_timestamp_offset = last_offset
-        if self._since_entry > self.limits.interval_bytes:
+        if self._bytes_since_entry > self.limits.interval_bytes:
             self.add_entry(last_offset, position)
-        self._since_entry += size
+        self._bytes_since_entry += size
 
     def save_indexes(self) -> bool:
-        """Notes the largest timestamp and writes the entries that the files lack; whether there were any."""
+        """Index the largest timestamp and write the unsaved entries. Return whether anything was written."""
         if self._index is None or self._times is None:
             return False
         self._times.append(self.max_timestamp, self.max_timestamp_offset - self.base_offset)
@@ -454,10 +454,9 @@ class Segment:
         return written
 
     def adopt_indexes(self) -> bool:
-        """After they were made again: whether the files hold the same, so that there is nothing to write; they are dropped
-        then.
+        """Return whether the index files already match the rebuilt indexes, and if so, drop the indexes from memory.
 
-        Only for a segment to which nothing was appended since its indexes were made durable.
+        Call this only if nothing was appended since the index files were synced.
         """
         assert self._index is not None
         assert self._times is not None
@@ -473,96 +472,96 @@ class Segment:
         return True
 
     def seal(self) -> bool:
-        """No more batches come: writes the indexes and gives back preallocated room. Whether anything was written."""
+        """Mark the segment as complete: write its indexes and trim its file. Return whether an index was written."""
         written = self.save_indexes()
-        if self.limits.preallocate_bytes or self._torn:
+        if self.limits.preallocate_bytes or self._is_torn:
             self.trim()
         self.sealed = True
-        self._note_loaded()
+        self._report_index_memory()
         return written
 
     def forget_indexes(self) -> None:
-        """Drops a sealed segment's indexes from memory: the next reader loads them. Not if the files lack something."""
+        """Evict a sealed segment's indexes from memory, unless they have unsaved entries. The next read reloads them."""
         is_saved = self._index is None or self._times is None or not (self._index.stale or self._times.stale)
         if self.sealed and self.size and is_saved:
             self._index = self._times = None
             self.aborted.forget()
 
     def drop_indexes(self) -> None:
-        """The same for one that is not sealed, and to which nothing was appended since its indexes were loaded."""
+        """Drop the active segment's indexes from memory. Nothing may have been appended since they were loaded."""
         if self.size:
             self._index = self._times = None
 
     def modified_ms(self) -> int:
-        """When the segment's file was last written to, ms since the epoch. Raises: OSError."""
+        """Return the modification time of the segment file, in ms since the epoch."""
         return self._pool.files.modified_ms(self.handle.path)
 
-    # ending
+    # Truncating, deleting and closing
 
     def trim(self) -> None:
-        """Cuts off what stands behind the end: preallocated room, or what a failed write left."""
+        """Truncate the file to `size`, which removes preallocated space and the remains of a failed write."""
         self.handle.open().truncate(self.size)
-        self._torn = False
+        self._is_torn = False
 
     def truncate(self, offset: int) -> int:
-        """Drops the batch that holds `offset` and all behind it; returns the number of bytes dropped."""
-        place = self.locate(offset)
-        if place is None:
+        """Remove the batch that contains `offset` and all later ones. Return the number of bytes removed."""
+        batch = self.locate(offset)
+        if batch is None:
             return 0
-        dropped = self.size - place.position
-        self.handle.open().truncate(place.position)
-        self.size = place.position
-        self.aborted.truncate(place.base_offset)
-        self._cut_indexes(place.position)
+        dropped = self.size - batch.position
+        self.handle.open().truncate(batch.position)
+        self.size = batch.position
+        self.aborted.truncate(batch.base_offset)
+        self._truncate_indexes(batch.position)
         return dropped
 
-    def _cut_indexes(self, position: int) -> None:
-        """Drops what the indexes say of batches from `position` on, and finds the largest timestamp again."""
+    def _truncate_indexes(self, position: int) -> None:
+        """Remove the index entries for batches from `position` on, and recompute the largest timestamp."""
         index, times = self.index, self.times
         index.truncate(position)
-        # A time entry is made together with an offset entry, and speaks of that batch or an earlier one.
+        # A time entry is added together with an offset entry, and refers to that batch or an earlier one.
         times.truncate(index.offsets[-1] + 1 if index.offsets else 0)
         self.max_timestamp = times.timestamps[-1] if times.timestamps else -1
         self.max_timestamp_offset = self.base_offset + (times.offsets[-1] if times.offsets else 0)
-        self._ends.clear()
-        self._since_entry = 0
-        self._look_whether_full(index, times)
+        self._read_positions.clear()
+        self._bytes_since_entry = 0
+        self._update_indexes_full(index, times)
         start = index.positions[-1] if index.positions else 0
         if not start:
             self.roll_timestamp = None
-        for place in self.walk(start):
-            if place.max_timestamp > self.max_timestamp:
-                self.max_timestamp = place.max_timestamp
-                self.max_timestamp_offset = place.last_offset
+        for batch in self.walk(start):
+            if batch.max_timestamp > self.max_timestamp:
+                self.max_timestamp = batch.max_timestamp
+                self.max_timestamp_offset = batch.last_offset
 
     def delete(self) -> None:
-        """Removes the segment's files, the batches first: indexes without batches are removed at the next start."""
+        """Delete the segment's files. The .log file goes first, because the next startup removes orphaned indexes."""
         self.retire()
         for suffix in SEGMENT_SUFFIXES:
             self._pool.files.unlink(self.prefix + suffix + self.suffix)
 
     def set_aside(self) -> list[str]:
-        """Takes the segment's files out of the log, under names by which the next start removes them; returns these.
+        """Rename the segment's files to .deleted, which the next startup removes, and return the new paths.
 
-        Raises: OSError; the next call goes on from there.
+        If this raises OSError, the next call continues where it stopped.
         """
-        aside = []
+        renamed = []
         for suffix in SEGMENT_SUFFIXES:
             path = self.prefix + suffix
             try:
                 self._pool.files.rename(path, path + DELETED_SUFFIX)
             except FileNotFoundError:
                 if not self._pool.files.exists(path + DELETED_SUFFIX):
-                    continue  # of the indexes, not every segment has all
-            aside.append(path + DELETED_SUFFIX)
+                    continue  # not every segment has every index
+            renamed.append(path + DELETED_SUFFIX)
         self.retire()
-        return aside
+        return renamed
 
     def take_names(self) -> None:
-        """The files lose what stands behind their names, the batches after the two indexes that can be made again. Behind
-        them that of aborted transactions: before, a start would take it for one of the old segment's files.
+        """Rename the files to their final names. If this raises OSError, the next call continues where it stopped.
 
-        Raises: OSError; the next call goes on from there.
+        The offset and time indexes go first, because they can be rebuilt. The transaction index goes after the .log
+        file: until then, a startup would delete it as one of the old segment's files.
         """
         for suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, LOG_SUFFIX, TXN_INDEX_SUFFIX):
             with suppress(FileNotFoundError):
@@ -572,6 +571,6 @@ class Segment:
         self.aborted.path = self.prefix + TXN_INDEX_SUFFIX
 
     def retire(self) -> None:
-        """Closes the file for good."""
+        """Close the file permanently."""
         self.handle.retire()
         self._pool.forget_loaded(self)

@@ -1,12 +1,12 @@
-"""Whether the batches of a segment say how old all of its records are.
+"""The check whether every batch of a segment has a timestamp, so that retention can rely on the largest one.
 
-Retention goes by the largest timestamp of a segment. Batches can be without one: clients before Kafka 0.10 know none, and
-Sarama before 1.45.1 left it out, which logs of former versions and of other brokers hold as it came. Beside records that
-are old by their timestamps, fresh ones of that kind would go with them. So a segment whose file was written to within
-retention.ms, though its timestamps are older, is read through once before it goes. If a batch in it states no time, the
-age of the segment counts from when its file was written to.
+A batch may have no largest timestamp: clients before Kafka 0.10 have no timestamps, and Sarama before 1.45.1 left the
+field unset. Logs from earlier pykbroker versions and from other brokers store such batches as they were sent. Retention
+would delete these records, however recent, together with old ones in the same segment.
 
-Most segments are never read for this: what was written as long ago as its records say is as old as they say.
+So a segment is scanned once before deletion if its timestamps have expired but its file was modified within
+retention.ms. If any batch has no timestamp, the segment's age counts from the modification time. Most segments need no
+scan, because their files are as old as their timestamps.
 """
 
 from __future__ import annotations
@@ -18,23 +18,22 @@ from pykbroker.log.segment import Segment
 from pykbroker.machine.files import Files
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader
 
-PACE_BYTES = 1024 * 1024  # read between two calls of `pause`
+PACE_BYTES = 1024 * 1024  # bytes read between calls of `pause`
 
 
 class Dating:
-    """One look, made on the log's thread. `run` may be called in another one, `end` belongs to the log's again."""
+    """One scan of a segment. Create it and call `end` on the log's thread; `run` may be called in another."""
 
     def __init__(self, files: Files, segment: Segment, pause: Callable[[float], None]) -> None:
-        """pause: as `Threads.pause`."""
+        """`pause` is `Threads.pause`."""
         self._files = files
         self._segment = segment
         self._path = segment.handle.path
         self._size = segment.size
         self._pause = pause
-        self._all_dated = False
+        self._all_have_timestamps = False
 
     def run(self) -> None:
-        """Raises: OSError."""
         file = self._files.open(self._path, write=False)
         done = paused = 0
         try:
@@ -47,15 +46,15 @@ class Dating:
                     paused = done
         finally:
             file.close()
-        self._all_dated = done == self._size
+        self._all_have_timestamps = done == self._size
 
     def end(self) -> None:
-        self._segment.dated_upto = self._size if self._all_dated else 0
+        self._segment.dated_upto = self._size if self._all_have_timestamps else 0
 
 
 def is_dated(header: BatchHeader) -> bool:
-    """Whether the header's largest timestamp can be that of its records. A batch without records says nothing wrong."""
+    """Return whether the header's largest timestamp can be that of its records. This is true for an empty batch."""
     if not header.count or header.is_log_append_time:
         return True
-    least = 0 if header.attributes & DELETE_HORIZON_BIT else max(0, header.base_timestamp)
-    return header.max_timestamp >= least
+    minimum = 0 if header.attributes & DELETE_HORIZON_BIT else max(0, header.base_timestamp)
+    return header.max_timestamp >= minimum

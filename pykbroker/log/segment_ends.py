@@ -1,10 +1,11 @@
-"""Where segments ended that are not flushed yet: an empty file for each, named by that offset.
+"""The end offsets of sealed segments that are not flushed yet, each stored as an empty file `<offset>.end`.
 
-A machine that stops may lose the last writes to one segment and keep the next segment. The hole between them does not show
-that: a compacted log may have holes that are right, which Apache Kafka or an older commit has left. So the end of a
-segment is noted before the next one is made, and the note goes when the segment is flushed. A journaling file system keeps
-the order of names, so a recovery that finds the next segment finds the note, too. All logs do so, since a topic may be a
-compacted one by the next start.
+A machine crash can lose the last writes to one segment and keep the next segment. The gap between them does not prove a
+loss, because a compacted log can have legitimate gaps that Apache Kafka or an earlier pykbroker version left. So a roll
+creates the end file before the next segment, and the flush of the old segment removes it. A journaling file system
+persists directory changes in order, so a recovery that finds the next segment also finds the end file.
+
+All logs do this, because any topic may be compacted by the next startup. Kafka has no counterpart.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ END_SUFFIX = ".end"
 
 
 class SegmentEnds:
-    """Of the log in `directory`. offsets: of the notes that are there, rising."""
+    """The end files of the log in `directory`. `offsets` are those that already exist, ascending."""
 
     __slots__ = ("_directory", "_files", "_offsets")
 
@@ -30,29 +31,32 @@ class SegmentEnds:
         self._offsets = list(offsets)
 
     def note(self, offset: int) -> None:
-        """A segment ends here, and another one is about to be made. Raises: OSError."""
+        """Record that a segment ends at `offset`. Call this before the next segment is created."""
         if self._offsets[-1:] != [offset]:
             self._files.open(self._path(offset), create=True).close()
             self._offsets.append(offset)
 
     def has_lost(self, end_offset: int, next_base: int) -> bool:
-        """Whether a segment that ends at `end_offset`, and is followed by one at `next_base`, was longer."""
+        """Return whether a segment that now ends at `end_offset`, and precedes one at `next_base`, used to be longer."""
         return bisect_right(self._offsets, end_offset) < bisect_right(self._offsets, next_base)
 
     def forget_upto(self, upto: int) -> None:
-        """All before is flushed or deleted. A note that cannot be removed is still true, and the next call tries again."""
+        """Remove the end files up to `upto`, below which everything is flushed or deleted.
+
+        Errors are ignored: the file is still correct, and the next call tries again.
+        """
         with suppress(OSError):
             while self._offsets and self._offsets[0] <= upto:
                 self._remove(0)
 
     def truncate_end(self, end_offset: int) -> None:
-        """The log was cut: what follows may have a hole where a segment ended. Raises: OSError."""
+        """Remove the end files above `end_offset` after a truncation: new records may leave a valid gap there."""
         while self._offsets and self._offsets[-1] > end_offset:
             self._remove(-1)
 
-    def _remove(self, number: int) -> None:
-        self._files.unlink(self._path(self._offsets[number]))
-        del self._offsets[number]
+    def _remove(self, index: int) -> None:
+        self._files.unlink(self._path(self._offsets[index]))
+        del self._offsets[index]
 
     def _path(self, offset: int) -> str:
         return f"{self._directory}/{offset_name(offset)}{END_SUFFIX}"

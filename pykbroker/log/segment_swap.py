@@ -1,17 +1,19 @@
-"""How one new segment takes the place of several old ones, so that a crash at any moment leaves the old or the new.
+"""The crash-safe replacement of several segments by their compacted version.
 
-    1.  <base>.log.cleaned, .index.cleaned, .timeindex.cleaned are written and made durable     crash: they are removed
-        (and .txnindex.cleaned, where transactions were aborted)
-    2.  .cleaned becomes .swap, file by file                  crash: as long as one is .cleaned, all of them are removed
-    3.  the old segments' files become .deleted               crash: the new segment is whole; what it covers is removed,
-    4.  .swap goes off the names                              and its files get their names
+    Step                                                         After a crash, startup
+    1. Write and sync <base>.log.cleaned and its indexes.        removes the new files
+    2. Rename each .cleaned file to .swap.                       removes all new files if any is still .cleaned
+    3. Rename the files of the old segments to .deleted.         removes the old segments, and does step 4
+    4. Remove the .swap suffix from the new files.               does the rest of step 4
 
-With the last rename of step 2 the new segment counts. A full disk may refuse any of them. Before that the log stays as it
-was; after it the log reads the new segment under the names that it has, and takes the remaining steps when there is room.
+The last rename of step 2 is the commit point. A full disk can fail any rename. Before the commit point, the log then
+stays as it was. After it, the log reads the new segment under its current names, and retries the remaining steps later.
 
-The new segment covers the offsets from its base to the end of its last batch; `finish` removes the old segments that begin
-there. Names and order are Kafka's (LocalLog.replaceSegments, LogLoader), so either broker finishes what the other began.
-The file system must keep the order of renames, as journaling ones do.
+The new segment covers the offsets from its base offset to the end of its last batch, and `recover_swaps` removes the
+old segments that start in that range. The file system must persist renames in order, as journaling ones do.
+
+The names and their order are Kafka's (LocalLog.replaceSegments, LogLoader), so either broker can finish the other's
+swap.
 """
 
 from __future__ import annotations
@@ -30,15 +32,15 @@ from pykbroker.machine.files import Files
 
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
-NEW_FILES = (TXN_INDEX_SUFFIX, LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX)  # the first is not always there
+NEW_FILES = (TXN_INDEX_SUFFIX, LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX)  # the first one is optional
 DIGITS = 20
 
 
 class SegmentSwap:
-    """Steps 2 to 4 for one new segment. old: those whose place it takes."""
+    """Steps 2 to 4 for the segment `new`, which replaces the segments `old`."""
 
     def __init__(self, files: Files, old: Iterable[Segment], new: Segment) -> None:
-        """Step 2. new: with .swap behind its names. Raises: OSError; then nothing has changed."""
+        """Do step 2. `new` must have the suffix .swap. If this raises OSError, the log is unchanged."""
         try:
             for suffix in NEW_FILES:
                 path = new.prefix + suffix
@@ -50,28 +52,25 @@ class SegmentSwap:
         self._old = list(old)
         self._new = new
 
-    def finish(self, aside: list[str]) -> None:
-        """Steps 3 and 4, from where the last call failed. aside: gets the .deleted paths. Raises: OSError."""
+    def finish(self, files_to_delete: list[str]) -> None:
+        """Do steps 3 and 4, or resume them after an OSError. The .deleted paths are appended to `files_to_delete`."""
         while self._old:
-            aside += self._old[0].set_aside()
+            files_to_delete += self._old[0].set_aside()
             del self._old[0]
         self._new.take_names()
 
 
 def discard(files: Files, prefix: str) -> None:
-    """Removes a new segment that takes nobody's place, the .cleaned files last: they say that it does not count.
-
-    Raises: OSError.
-    """
+    """Delete a new segment that was not swapped in. The .cleaned files go last, because they mark it as uncommitted."""
     for state in (SWAP_SUFFIX, CLEANED_SUFFIX):
         for suffix in NEW_FILES:
             files.unlink(prefix + suffix + state)
 
 
 def finish(files: Files, directory: str, names: Iterable[str], end_of: Callable[[str, int], int]) -> bool:
-    """At a log's start: whatever a crash interrupted is undone or completed; whether there was anything.
+    """Complete or roll back the swaps that a crash interrupted, and return whether there were any.
 
-    end_of: gives the offset behind the last batch of a segment's file, by the file's name and base offset. Raises: OSError.
+    `end_of(name, base_offset)` returns the offset after the last batch of a segment file.
     """
     listed = [name for name in names if name[:DIGITS].isdigit()]
     cleaned = [name for name in listed if name.endswith(CLEANED_SUFFIX)]
@@ -80,10 +79,10 @@ def finish(files: Files, directory: str, names: Iterable[str], end_of: Callable[
         return False
     if cleaned:
         unfinished_from = min(int(name[:DIGITS]) for name in cleaned)
-        doomed = [name for name in swaps if int(name[:DIGITS]) >= unfinished_from]
-        for name in doomed + cleaned:  # the .cleaned ones last: they say that the others do not count
+        uncommitted = [name for name in swaps if int(name[:DIGITS]) >= unfinished_from]
+        for name in uncommitted + cleaned:  # the .cleaned files go last: they mark the others as uncommitted
             files.unlink(f"{directory}/{name}")
-        swaps = [name for name in swaps if name not in doomed]
+        swaps = [name for name in swaps if name not in uncommitted]
     covered = [
         range(int(name[:DIGITS]), end_of(name, int(name[:DIGITS])))
         for name in swaps

@@ -1,11 +1,16 @@
-"""How the segments of a log come and go.
+"""The operations that add and remove the segments of a log.
 
-A new one begins when the last is full or old enough. Whole ones go at the beginning, where records were deleted or are past
-their time; at the end a follower cuts off what its leader does not have; and a compaction puts one in the place of several
-(segment_swap.py).
+Rolling adds a segment at the end. Retention and DeleteRecords remove segments at the start, a follower truncates the
+end, and compaction replaces several segments with one (segment_swap.py).
 
-Whatever goes takes along what is known of it: epochs, producers, snapshots, the recovery point. The order of steps is chosen
-so that a process which dies in between leaves a log without a hole.
+Invariants:
+
+1. A crash between any two steps leaves a log without a gap. So deletion removes the oldest segment first, and
+   truncation the newest.
+2. State that describes removed records goes with them: leader epochs, producer state, snapshots and the recovery point.
+3. After a failed truncation, that state may not match the files. The log then rejects appends until it is reopened.
+4. Each truncation increments `truncations`. Work that started earlier, such as a flush or a compaction, compares the
+   counter before it applies its result, because its offsets may now hold other records.
 """
 
 from __future__ import annotations
@@ -22,19 +27,16 @@ from pykbroker.log.segment import Segment
 from pykbroker.machine.files import waiting_for_others
 from wire.errors import ErrorCode
 
-REMOVED_AT_ONCE = 32  # segments: three or four files of each are renamed
+REMOVED_AT_ONCE = 32  # segments per call; each takes three or four renames
 
 
 class SegmentedLog(FlushedLog):
     """The operations of a `Log` that roll, delete, truncate and replace segments."""
 
-    # a new one
+    # Rolling
 
     def roll(self, base_offset: int, now_ms: int) -> Segment:
-        """Begins a new segment at `base_offset`, which is at or above the end offset. An empty active one is replaced.
-
-        Raises: OSError.
-        """
+        """Start a new segment at `base_offset`, which is at least the log end offset. It replaces an empty active one."""
         if self.failure is not None:
             raise self._refusal(self.failure)
         old = self._active
@@ -51,7 +53,7 @@ class SegmentedLog(FlushedLog):
                     self._take_snapshot(base_offset)
             new.create()
         except OSError:
-            old.sealed = False  # it stays the active one
+            old.sealed = False  # it remains the active segment
             raise
         self.segments.append(new)
         self._bases.append(base_offset)
@@ -59,22 +61,25 @@ class SegmentedLog(FlushedLog):
         self._directory_changed = True
         self._set_roll_time()
         if not old.size:
-            # This comes last: it may fail, and what has lost a file must not be appended to.
+            # This comes last because it can fail, and a segment that has lost a file must not remain active.
             self._remove_segments([old])
         return new
 
-    # the old ones
+    # Deleting, truncating and replacing
 
     def advance_start(self, offset: int) -> None:
-        """Records before `offset` are gone: DeleteRecords, retention, what a leader tells its followers. Whole segments go.
+        """Raise the log start offset to `offset`, and delete the segments that are entirely below it.
 
-        Of very many, only the first REMOVED_AT_ONCE go now, and retention takes the others. The oldest goes first and the
-        epochs last: whenever the process dies, what is left is a log without a hole. Raises: ApiError OFFSET_OUT_OF_RANGE
-        above the end offset; OSError.
+        One call deletes at most DELETE_BATCH_SIZE segments, and retention deletes the rest. The leader epochs are
+        trimmed last, so that a crash leaves no record without its epoch.
+
+        Raises:
+            ApiError: OFFSET_OUT_OF_RANGE if `offset` is above the log end offset.
         """
         if offset > self.log_end_offset:
             raise ApiError(
-                ErrorCode.OFFSET_OUT_OF_RANGE, f"offset {offset} is above the log end {self.log_end_offset}"
+                ErrorCode.OFFSET_OUT_OF_RANGE,
+                f"offset {offset} is above the log end offset {self.log_end_offset}",
             )
         start = self.log_start_offset = max(self.log_start_offset, offset)
         self._remove_segments(self.segments[: min(bisect_right(self._bases, start) - 1, REMOVED_AT_ONCE)])
@@ -82,12 +87,13 @@ class SegmentedLog(FlushedLog):
         self.epochs.truncate_start(start)
 
     def truncate_to(self, offset: int) -> None:
-        """Drops what is at `offset` and behind it: a follower does so where it differs from its leader. Whole batches go.
+        """Remove the batch that contains `offset` and all later ones, as a follower does where it diverges.
 
-        Raises: OSError; if a part of the log may have gone, it takes no appends then until it is opened anew.
+        Raises:
+            OSError: If records may have been removed, the log then rejects appends until it is reopened.
         """
         if offset >= self.log_end_offset:
-            self.epochs.truncate_end(offset)  # one that began here without a record was never the leader's
+            self.epochs.truncate_end(offset)  # an empty epoch that starts here is not in the leader's log
             return
         if offset <= self._bases[0]:
             self.restart_at(offset)
@@ -97,7 +103,7 @@ class SegmentedLog(FlushedLog):
 
     @contextmanager
     def cutting(self) -> Iterator[None]:
-        """Around each step of a cut: if it fails, the log takes nothing more until it is opened anew."""
+        """Guard a step of a truncation: if it fails, the log rejects appends until it is reopened."""
         try:
             with waiting_for_others():
                 yield
@@ -110,17 +116,14 @@ class SegmentedLog(FlushedLog):
         keep = bisect_right(self._bases, offset)
         if self._bases[keep - 1] == offset:
             keep -= 1
-        self._remove_segments(self.segments[: keep - 1 : -1])  # the newest first, for the same reason
+        self._remove_segments(self.segments[: keep - 1 : -1])  # newest first (invariant 1)
         self._active = self.segments[-1]
         self._active.sealed = False
         self._active.truncate(offset)
-        self._cut_at(self._active.next_offset())
+        self._after_truncation(self._active.next_offset())
 
     def restart_at(self, offset: int) -> None:
-        """Drops everything; the log is empty and goes on at `offset`.
-
-        Raises: OSError, as `truncate_to`.
-        """
+        """Remove all records, and continue with an empty log at `offset`. Failures are handled as in `truncate_to`."""
         with self.cutting():
             self._restart_at(offset)
 
@@ -129,7 +132,7 @@ class SegmentedLog(FlushedLog):
         try:
             self._remove_segments(self.segments[::-1])
         finally:
-            if not self.segments:  # whatever fails, those who look at a log find a segment
+            if not self.segments:  # a log always has a segment, whatever fails
                 self.segments.append(new)
                 self._bases.append(offset)
                 self._active = new
@@ -137,10 +140,10 @@ class SegmentedLog(FlushedLog):
             self._remove_snapshot(snapshot)
         new.create()
         self.log_start_offset = offset
-        self._cut_at(offset)
+        self._after_truncation(offset)
 
-    def _cut_at(self, end_offset: int) -> None:
-        """The log ends at `end_offset` now: what else is known of it follows."""
+    def _after_truncation(self, end_offset: int) -> None:
+        """Update the state that depends on the records after the log was truncated to `end_offset` (invariant 2)."""
         self.cuts += 1
         self.log_end_offset = end_offset
         self.log_start_offset = min(self.log_start_offset, end_offset)
@@ -160,21 +163,24 @@ class SegmentedLog(FlushedLog):
             offset for offset in self._unsynced_snapshots if offset in self._snapshots
         ]
 
-    def _remove_segments(self, doomed: list[Segment]) -> None:
+    def _remove_segments(self, removed: list[Segment]) -> None:
         self.settle()
-        for segment in doomed:
+        for segment in removed:
             self.aside += segment.set_aside()
-            number = self.segments.index(segment)
-            del self.segments[number], self._bases[number]
+            index = self.segments.index(segment)
+            del self.segments[index], self._bases[index]
             if segment.base_offset in self._snapshots:
                 self._remove_snapshot(segment.base_offset)
-        self._directory_changed = self._directory_changed or bool(doomed)
+        self._directory_changed = self._directory_changed or bool(removed)
 
     def replace_segments(self, bases: Sequence[int], size: int, cuts: int) -> list[str] | None:
-        """The segments with these bases give way to what a compaction made of them, `size` bytes under the first one's name.
+        """Replace the segments at `bases` with their compacted version of `size` bytes.
 
-        cuts: as it was when the compaction began. Returns the paths of files to be removed; None if these segments are not
-        there any more, and all stays as it is. Raises: OSError; the log is whole then, with the old segments or the new one.
+        `truncations` is the counter's value when the compaction started. Return the paths of the files to delete.
+        Return None, and change nothing, if the log was truncated or these segments no longer exist.
+
+        Raises:
+            OSError: The log is still complete, with either the old segments or the new one.
         """
         first = bisect_right(self._bases, bases[0]) - 1
         last = first + len(bases)
@@ -192,11 +198,11 @@ class SegmentedLog(FlushedLog):
         self.settle()
         for offset in set(bases[1:]) & set(self._snapshots):
             self._remove_snapshot(offset)
-        aside, self.aside = self.aside, []
-        return aside
+        obsolete, self.aside = self.aside, []
+        return obsolete
 
     def settle(self) -> None:
-        """Makes an end of an exchange of segments that the disk interrupted. Raises: OSError; the next call tries again."""
+        """Finish a segment swap that a disk error interrupted. If this raises OSError, the next call tries again."""
         if self._exchange is not None:
             self._exchange.finish(self.aside)
             self._exchange = None

@@ -1,19 +1,25 @@
-"""What is checked of records before a leader appends them, and in what form they are then stored.
+"""The validation of records before a leader appends them, and their conversion to the stored form.
 
-What old producers send, message sets of format v0 or v1, is first made a batch of format v2 (convert.py): a log holds no
-other. Then, from the header, always: format, size, checksum, exactly one batch, a count that agrees with the offsets, no
-control batch, a sequence where there is a producer id, the bounds on timestamps. The records themselves are walked where the
-header cannot answer (a compacted topic needs keys; a bound on old timestamps) and where the batch is rewritten anyway
-(LogAppendTime, another codec), or where pykbroker.validate.all.records asks for it. Else those of a batch that is not
-compressed must be whole (validate_records), and a compressed one is not unpacked: docs/decisions/0002-log.md has what that
-costs, and what it leaves to differ from Kafka.
+A message set in format v0 or v1 is first converted to a v2 batch (old_message_formats.py), because logs contain only
+v2. These checks need only the header, and always run: format, size, checksum, exactly one batch, a record count that
+matches the offsets, no control batch, a sequence number if there is a producer ID, and the timestamp limits.
 
-The log goes by the header: retention, searches by time, rolling and the expiry of producers by its largest timestamp,
-compaction by its attributes. So a header is not believed where its records say otherwise: it is put right. The times of a
-compressed batch are believed as long as they are about now, when they can do no harm; else it is unpacked.
+The records are fully validated if:
 
-The checks stand in Kafka's order, so that a batch with two faults gets Kafka's code. The counterparts are LogValidator,
-UnifiedLog.analyzeAndValidateRecords and ProduceRequest.validateRecords.
+- the header is not enough, because a compacted topic needs keys or a setting limits old timestamps or record sizes,
+- the batch is rewritten anyway, for LogAppendTime or another codec, or
+- pykbroker.validate.all.records is set.
+
+Otherwise an uncompressed batch gets a structural check (`validate_records`), and a compressed one is not decompressed.
+docs/decisions/0002-log.md gives the cost, and the resulting differences from Kafka.
+
+The log relies on the header: retention, timestamp searches, rolling and producer expiration use its largest timestamp,
+and compaction uses its attributes. So a header that contradicts its records is corrected. The timestamps of a
+compressed batch are trusted if they are close to the current time, where they can do no harm. Otherwise the batch is
+decompressed.
+
+The checks run in Kafka's order, so that a batch with two defects gets Kafka's error code. Kafka counterparts:
+LogValidator, UnifiedLog.analyzeAndValidateRecords and ProduceRequest.validateRecords.
 """
 
 from __future__ import annotations
@@ -55,19 +61,18 @@ from wire.records.record import (
     unpack_records,
 )
 
-MOST_NAMED = 1000  # bad records that an error lists
-MANY_RECORDS = 10_000  # that are looked at in 4 ms, or 0.1 with the C extension
-LONG_BYTES, LONG_COUNT = 16 * 1024, 1000  # of a batch that has to be unpacked, or converted
+MOST_NAMED = 1000  # invalid records listed in one response
+MANY_RECORDS = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
+LONG_BYTES, LONG_COUNT = 16 * 1024, 1000  # for a batch that has to be decompressed or converted
 LONG_UNPACKED = 256 * 1024
-LONG_TO_SUM = 4 * 1024 * 1024  # bytes whose checksum takes milliseconds
-SMALL_BATCH_BYTES = 4096  # `takes_long` is false for an uncompressed batch that is no larger
-SPECIAL_ATTRIBUTES = (
-    TRANSACTIONAL_BIT | CODEC_MASK
-)  # the Produce handler checks such a batch, however small it is
-ABOUT_NOW_MS = 3_600_000  # as far ahead as a record may be by default (message.timestamp.after.max.ms)
+LONG_TO_SUM = 4 * 1024 * 1024  # checksumming this many bytes takes milliseconds
+SMALL_BATCH_BYTES = 4096  # `is_slow_to_validate` is false for an uncompressed batch up to this size
+# The Produce handler checks a batch with these attributes, however small it is.
+SPECIAL_ATTRIBUTES = TRANSACTIONAL_BIT | CODEC_MASK
+ABOUT_NOW_MS = 3_600_000  # the default of message.timestamp.after.max.ms
 EARLIEST_MS, LATEST_MS = -(1 << 63), (1 << 63) - 1
 BROKERS_BITS = TIMESTAMP_TYPE_BIT | DELETE_HORIZON_BIT  # attributes that only a broker may set
-PLAIN = frozenset(map(int, Codec))  # attributes that tell the codec and nothing else
+PLAIN = frozenset(map(int, Codec))  # attribute values that contain only a codec
 UNPACK = HEADER.unpack_from
 _new_header = tuple.__new__
 
@@ -81,17 +86,18 @@ CODECS = {
 
 
 class AppendOrigin(Enum):
-    """Who appends, which decides what is checked (Kafka's AppendOrigin)."""
+    """The source of an append, which determines what is validated. Kafka counterpart: AppendOrigin."""
 
-    CLIENT = auto()  # a producer: everything
-    COORDINATOR = auto()  # the broker itself, with batches that it has built: control batches, no sequences
+    CLIENT = auto()  # a producer: everything is validated
+    # batches that the broker built: control batches are allowed, and sequences are not checked
+    COORDINATOR = auto()
 
 
 CLIENT = AppendOrigin.CLIENT
 
 
 class ValidationRules:
-    """A topic's settings in the form in which the checks use them."""
+    """The topic settings that validation uses, precomputed."""
 
     __slots__ = (
         "after_max_ms",
@@ -108,13 +114,13 @@ class ValidationRules:
 
     def __init__(self, settings: TopicSettings) -> None:
         self.max_message_bytes = settings.max_message_bytes
-        self.largest_record = settings.max_decompressed_message_bytes  # of a compressed batch
+        self.largest_record = settings.max_decompressed_message_bytes  # in a compressed batch
         self.segment_bytes = settings.segment_bytes
         self.before_max_ms = settings.message_timestamp_before_max_ms
         self.after_max_ms = settings.message_timestamp_after_max_ms
         self.log_append_time = settings.is_log_append_time
         self.compacted = settings.is_compacted
-        self.codec = CODECS.get(settings.compression_type)  # None: as the producer sent it
+        self.codec = CODECS.get(settings.compression_type)  # None keeps the producer's codec
         self.level = {
             Codec.GZIP: settings.compression_gzip_level,
             Codec.LZ4: settings.compression_lz4_level,
@@ -129,21 +135,20 @@ class ValidationRules:
         )
 
     def is_bad_time(self, timestamp: int, now_ms: int) -> bool:
-        """Whether a record of this time (ms, -1: none) is refused: never where the broker gives its own."""
+        """Return whether a record with this timestamp is rejected. That never happens for -1 or with LogAppendTime."""
         if timestamp == NO_TIMESTAMP or self.log_append_time:
             return False
         return not now_ms - self.before_max_ms <= timestamp <= now_ms + self.after_max_ms
 
 
 Checked = tuple[BatchHeader, int, list[Buffer]]
-"""A batch that may be stored: its header, its size as it will stand in the file, and what follows the 16 bytes that the log
-writes anew, in pieces."""
+"""A validated batch: its header, its stored size, and the buffers that follow the 16-byte prefix, which the log rewrites."""
 
 
 def header_of(records: Buffer | None) -> BatchHeader | None:
-    """The header of a batch that somebody wants appended. It is read here, once, and handed on to all who go by it.
+    """Parse the header of a produced batch, once for all code that needs it.
 
-    None where there is no whole one of format v2: `check` says what is wrong with these bytes, or converts them.
+    Return None if there is no complete v2 header. `validate_batch` then converts or rejects the data.
     """
     if records is None or len(records) < HEADER_SIZE or records[MAGIC_OFFSET] != MAGIC_V2:
         return None
@@ -157,13 +162,14 @@ def check(
     origin: AppendOrigin,
     now_ms: int,
 ) -> Checked:
-    """Checks what a producer or a coordinator wants appended: one batch. header: as `header_of` gives it.
+    """Validate one batch from a producer or a coordinator. `header` is the result of `header_of`.
 
-    Raises: ApiError with the code that Kafka gives.
+    Raises:
+        ApiError: The batch is invalid. The code is the one that Kafka returns.
     """
     from_client = origin is CLIENT
     if header is None:
-        records = _of_format_v2(records, rules)
+        records = _convert_legacy(records, rules)
         header = batches.read_header(records)
     size = len(records)
     base_offset, length, _, _, crc, attributes, delta, base_ms, timestamp, producer_id, _, sequence, count = (
@@ -179,10 +185,10 @@ def check(
             _too_large(size, rules)
         computed = batches.crc32c(view[ATTRIBUTES_OFFSET:size])
         if computed != crc:
-            _corrupt(f"record batch is corrupt: it states crc {crc}, its bytes have {computed}")
+            _corrupt(f"record batch is corrupt: stored crc {crc}, computed crc {computed}")
         if delta + 1 != count or count <= 0 or attributes not in PLAIN or producer_id >= 0 > sequence:
             _check_unusual_header(header)
-    # A coordinator bounds what it takes on, and has to be able to end it when max.message.bytes was lowered since.
+    # A coordinator limits what it accepts, and must be able to complete it even if max.message.bytes was lowered since.
     codec = attributes & CODEC_MASK
     if (
         (rules.walk if from_client else rules.log_append_time)
@@ -191,27 +197,27 @@ def check(
         or timestamp - now_ms > rules.after_max_ms
         or (codec and from_client and not is_plausible(base_ms, timestamp, now_ms, count, length))
     ):
-        return _walked(view[:size], header, rules, now_ms)
+        return _validate_deeply(view[:size], header, rules, now_ms)
     if from_client and not codec:
         try:
             max_delta = validate_records(view[HEADER_SIZE:size], count)
         except InvalidRecord as error:
             _invalid(str(error))
         if max_delta is None or base_ms + max_delta != timestamp:
-            return _walked(view[:size], header, rules, now_ms)
+            return _validate_deeply(view[:size], header, rules, now_ms)
     if size > rules.segment_bytes:
         _too_large_for_segment(size, rules)
     return header, size, [view[PREFIX_SIZE:size]]
 
 
 def takes_long(records: Buffer, header: BatchHeader | None, rules: ValidationRules, now_ms: int) -> bool:
-    """Whether `check` may take more than a few milliseconds; it may be done in another thread then."""
+    """Return whether `validate_batch` may take more than a few milliseconds, and so should run in a worker thread."""
     size = len(records)
     if header is None:
-        is_old = size > MAGIC_OFFSET and records[MAGIC_OFFSET] != MAGIC_V2
-        return is_old and (size > LONG_BYTES or _has_wrapper(records))
+        is_legacy = size > MAGIC_OFFSET and records[MAGIC_OFFSET] != MAGIC_V2
+        return is_legacy and (size > LONG_BYTES or _has_compressed_message(records))
     codec = header.attributes & CODEC_MASK
-    is_unpacked = codec and (
+    needs_decompression = codec and (
         rules.walk
         or header.attributes & BROKERS_BITS
         or (rules.codec is not None and codec != rules.codec)
@@ -220,68 +226,65 @@ def takes_long(records: Buffer, header: BatchHeader | None, rules: ValidationRul
             header.base_timestamp, header.max_timestamp, now_ms, header.count, header.batch_length
         )
     )
-    if is_unpacked:
-        return size > LONG_BYTES or header.count > LONG_COUNT or _is_dense(records, header)
+    if needs_decompression:
+        return size > LONG_BYTES or header.count > LONG_COUNT or _is_highly_compressed(records, header)
     return header.count > MANY_RECORDS or size > LONG_TO_SUM
 
 
-def is_plausible(base_ms: int, newest_ms: int, now_ms: int, count: int, length: int) -> bool:
-    """Whether a compressed batch is believed without a look at its records.
+def is_plausible(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:
+    """Return whether a compressed batch's header can be trusted without decompressing the records.
 
-    Not where its largest timestamp cannot be theirs, or is so far from now that it matters whether it is. Nor where there
-    are more records than bytes: the offsets that they take would be gone for good.
+    It cannot if the largest timestamp is below the base timestamp, or so far from now that a wrong value would matter.
+    Nor can it claim more records than bytes, because the offsets that it takes would be lost permanently.
     """
-    return base_ms <= newest_ms and -ABOUT_NOW_MS <= newest_ms - now_ms <= ABOUT_NOW_MS and count <= length
+    return base_ms <= max_ms and -ABOUT_NOW_MS <= max_ms - now_ms <= ABOUT_NOW_MS and count <= length
 
 
-def _has_wrapper(records: Buffer) -> bool:
-    """Whether a message in the set is compressed: nobody knows what is in it."""
-    from wire.records.legacy import message_bounds  # nothing that a start should pay for
+def _has_compressed_message(records: Buffer) -> bool:
+    """Return whether a legacy message set contains a compressed message, whose real size is unknown."""
+    from wire.records.legacy import message_bounds  # imported late to keep startup fast
 
     with suppress(CorruptBatch, InvalidRecord):
         return any(records[begin + MAGIC_OFFSET + 1] & CODEC_MASK for begin, _ in message_bounds(records))
     return False
 
 
-def _is_dense(records: Buffer, header: BatchHeader) -> bool:
-    """Whether few bytes unpack to very many."""
+def _is_highly_compressed(records: Buffer, header: BatchHeader) -> bool:
+    """Return whether a small batch decompresses to a very large one."""
     try:
         unpack_records(records, header, 0, LONG_UNPACKED)
     except TooLarge:
         return True
     except (CorruptBatch, InvalidRecord):
-        return False  # which `check` will say
+        return False  # `validate_batch` reports the error
     return False
 
 
-def _of_format_v2(records: Buffer, rules: ValidationRules) -> Buffer:
-    """A message set as one batch. Whatever else is no batch is refused.
-
-    Raises: ApiError.
-    """
+def _convert_legacy(records: Buffer, rules: ValidationRules) -> Buffer:
+    """Convert a legacy message set to one v2 batch. Raise ApiError for any other data without a v2 header."""
     if len(records) > MAGIC_OFFSET and records[MAGIC_OFFSET] < MAGIC_V2:
         from pykbroker.log.old_message_formats import convert_up
 
         return convert_up(records, rules.max_message_bytes)
     one_batch(records)
-    raise AssertionError("a whole batch of format v2 was taken for something else")
+    raise AssertionError("header_of returned None for a complete v2 batch")
 
 
 def one_batch(records: Buffer) -> int:
-    """Size of the one batch in `records`. An incomplete one behind it is dropped, as Kafka does; a whole one refused.
+    """Return the size of the single batch in `records`, or raise ApiError.
 
-    Raises: ApiError.
+    As in Kafka, an incomplete second batch is ignored, and a complete one is rejected.
     """
     end = len(records)
     try:
         size = batches.peek_size(records, 0, end)
         if size is None or size > end:
-            _invalid("a produce request needs one record batch for each partition, and there is none")
+            _invalid("a produce request must have one record batch per partition, but has none")
         batches.require_v2(records, 0, size)
         if size != end:
             second = batches.peek_size(records, size, end)
             if second is not None and size + second <= end:
-                _invalid("a produce request may hold one record batch for each partition, and there are more")
+                _invalid("a produce request must have one record batch per partition, but has more")
     except CorruptBatch as error:
         _corrupt(str(error))
     except InvalidRecord as error:
@@ -290,23 +293,23 @@ def one_batch(records: Buffer) -> int:
 
 
 def _check_unusual_header(header: BatchHeader) -> None:
-    """For a header that is not the plainest kind: says what is wrong, if anything is."""
+    """Raise ApiError if a header that failed the fast check is invalid."""
     attributes = header.attributes
     count = header.count
     if header.last_offset_delta + 1 != count or count <= 0:
-        _invalid(f"{count} records and a last offset delta of {header.last_offset_delta} do not agree")
+        _invalid(f"the record count {count} does not match the last offset delta {header.last_offset_delta}")
     if attributes & CONTROL_BIT:
         _invalid("clients may not write control records")
     if header.producer_id >= 0 and header.base_sequence < 0:
-        _invalid(f"sequence {header.base_sequence} with producer id {header.producer_id}")
+        _invalid(f"invalid sequence number {header.base_sequence} for producer ID {header.producer_id}")
     if attributes & CODEC_MASK > Codec.ZSTD:
         raise ApiError(
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"unknown compression codec {attributes & CODEC_MASK}"
         )
 
 
-def _walked(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int) -> Checked:
-    """The checks that need the records, and the batch in the form that the topic asks for."""
+def _validate_deeply(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int) -> Checked:
+    """Run the checks that need the records, and return the batch in the form that the topic requires."""
     try:
         data = unpack_records(batch, header)
         summary = summarize_records(data, header)
@@ -317,7 +320,7 @@ def _walked(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_
     if header.codec != Codec.NONE and summary.largest_record > rules.largest_record:
         _invalid(f"a record of {summary.largest_record} bytes exceeds the limit of {rules.largest_record}")
     if summary.min_timestamp < EARLIEST_MS or summary.max_timestamp > LATEST_MS:
-        _invalid("a record's timestamp is beyond an int64")
+        _invalid("a record's timestamp does not fit into an int64")
     needs_keys = rules.compacted and not header.attributes & CONTROL_BIT
     if (
         (needs_keys and summary.null_keys)
@@ -325,7 +328,7 @@ def _walked(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_
         or rules.is_bad_time(summary.min_timestamp, now_ms)
         or rules.is_bad_time(summary.max_timestamp, now_ms)
     ):
-        _bad_records(read_records(batch, header), header, needs_keys, rules, now_ms)
+        _reject_records(read_records(batch, header), header, needs_keys, rules, now_ms)
     if not summary.has_consecutive_offsets:
         header, batch = _with_consecutive_offsets(batch, header, rules)
     return _with_topic_settings(batch, header, summary.max_timestamp, rules, now_ms)
@@ -334,13 +337,13 @@ def _walked(batch: memoryview, header: BatchHeader, rules: ValidationRules, now_
 def _with_consecutive_offsets(
     batch: memoryview, header: BatchHeader, rules: ValidationRules
 ) -> tuple[BatchHeader, memoryview]:
-    """Some old clients count the offsets in compressed batches wrongly; Kafka writes those batches anew, and so do we.
+    """Rebuild a batch with consecutive offset deltas, as Kafka does for compressed batches of some old clients.
 
-    Also those that are not compressed: some consumers take their next offset from records, and compaction takes the record
-    with the largest one for its key's last.
+    Uncompressed batches are rebuilt too, because some consumers take their next offset from the records, and compaction
+    treats the record with the largest offset as the last of its key.
     """
     records = read_records(batch, header)
-    again = memoryview(
+    rebuilt = memoryview(
         build_batch(
             records,
             codec=header.codec,
@@ -350,15 +353,13 @@ def _with_consecutive_offsets(
             attributes=header.attributes & ~CODEC_MASK,
         )
     )
-    return batches.read_header(again), again
+    return batches.read_header(rebuilt), rebuilt
 
 
 def _with_topic_settings(
     batch: memoryview, header: BatchHeader, max_timestamp: int, rules: ValidationRules, now_ms: int
 ) -> Checked:
-    """The batch with the topic's codec and timestamp type. The records' bytes are touched only for another codec; markers of
-    transactions stay as they are, as in Kafka.
-    """
+    """Apply the topic's codec and timestamp type. Only a change of codec touches the records, and never for a marker."""
     body, codec = _apply_compression_type(batch[HEADER_SIZE:], header, rules)
     attributes = header.attributes & ~(BROKERS_BITS | CODEC_MASK) | codec
     if rules.log_append_time:
@@ -396,57 +397,61 @@ def _corrupt(message: str) -> NoReturn:
 def _too_large(size: int, rules: ValidationRules) -> NoReturn:
     raise ApiError(
         ErrorCode.MESSAGE_TOO_LARGE,
-        f"a record batch of {size} bytes, and max.message.bytes is {rules.max_message_bytes}",
+        f"the record batch has {size} bytes, but max.message.bytes is {rules.max_message_bytes}",
     )
 
 
 def _too_large_for_segment(size: int, rules: ValidationRules) -> NoReturn:
     raise ApiError(
         ErrorCode.RECORD_LIST_TOO_LARGE,
-        f"a batch of {size} bytes does not fit into a segment of {rules.segment_bytes}",
+        f"the record batch has {size} bytes, but segment.bytes is {rules.segment_bytes}",
     )
 
 
-def _bad_records(
+def _reject_records(
     records: list[Record], header: BatchHeader, needs_keys: bool, rules: ValidationRules, now_ms: int
 ) -> NoReturn:
-    """Says which records are to blame; of a record without a key no more is said. One bad time makes the code of all."""
-    found = []
+    """Raise BadRecords with the invalid records. A missing key hides a record's other defects.
+
+    If any timestamp is invalid, the code for the whole batch is INVALID_TIMESTAMP.
+    """
+    errors = []
     code = ErrorCode.INVALID_RECORD
     for index, record in enumerate(records):
         if needs_keys and record.key is None:
-            found.append((index, "a compacted topic needs a key in every record"))
+            errors.append((index, "a compacted topic needs a key in every record"))
             continue
         if rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT:
             text = "a producer may not set the timestamp type LogAppendTime"
         elif rules.is_bad_time(record.timestamp, now_ms):
             bounds = f"{now_ms - rules.before_max_ms} to {now_ms + rules.after_max_ms}"
-            text = f"timestamp {record.timestamp} is outside of {bounds}"
+            text = f"timestamp {record.timestamp} is outside the allowed range {bounds}"
         else:
             continue
         code = ErrorCode.INVALID_TIMESTAMP
-        found.append((index, text))
-    index, text = found[0]
+        errors.append((index, text))
+    index, text = errors[0]
     raise BadRecords(
-        code, f"{len(found)} records are refused; the first is number {index}: {text}", found[:MOST_NAMED]
+        code, f"rejected {len(errors)} records; the first is at index {index}: {text}", errors[:MOST_NAMED]
     )
 
 
 def check_run(records: Buffer, next_offset: int) -> list[tuple[int, BatchHeader]]:
-    """(position, header) of each whole batch that a leader sent, which must follow on `next_offset` and on each other.
+    """Return (position, header) for each complete batch from a leader. Offsets must ascend from `next_offset` on.
 
-    Raises: ApiError CORRUPT_MESSAGE, INVALID_RECORD.
+    Raises:
+        ApiError: CORRUPT_MESSAGE or INVALID_RECORD.
     """
-    found: list[tuple[int, BatchHeader]] = []
+    validated: list[tuple[int, BatchHeader]] = []
     try:
         for position, header in batches.iterate_batches(records):
             batches.verify_crc(records, header, position)
             if header.base_offset < next_offset:
                 raise InvalidRecord(f"offset {header.base_offset} cannot follow {next_offset - 1}")
             next_offset = header.next_offset
-            found.append((position, header))
+            validated.append((position, header))
     except CorruptBatch as error:
         raise ApiError(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
     except InvalidRecord as error:
         raise ApiError(ErrorCode.INVALID_RECORD, str(error)) from None
-    return found
+    return validated

@@ -1,17 +1,17 @@
-"""A copy of the znodes beside the logs: what a broker knew last of topics and settings.
+"""A copy of the topic and config metadata in each log directory, for metadata recovery. Kafka has no counterpart.
 
-The logs outlive a loss of the znodes, but say neither the settings of their topics nor who else has replicas; and from the
-logs alone nobody can tell whether the znodes that are found are the latest ones, or were put back from a copy. So each log
-directory has both in a file of ours, as they were at the last clean stop, or some seconds ago (in a cluster a minute):
+The logs survive a loss of the metadata store, but contain neither their topics' configs nor the replica assignments.
+Nor do they show whether the store is current or was restored from a backup. The file pykbroker.znodes supplies both, as
+of the last clean shutdown or a few seconds ago (up to a minute in a cluster):
 
-    pykbroker.znodes    1 <kind> <number> <losses> <sum>    of a count that only rises, and that the znodes have, too
-                        <number of lines that follow>
-                        <path> <data>        of topics and settings; the states of partitions are not among them
-        zookeeper.connect <value>           where the znodes were; there is none for a broker's own
+    1 <kind> <number> <losses> <crc>    a `ChangeCount`, which only increases and which the store has too
+    <number of lines that follow>
+    <path> <data>                       one line per topic or config znode; partition states are not included
+    zookeeper.connect <value>           the store's address; absent for a broker's embedded store
 
-The sum is the CRC-32 of what follows the first line. Former commits wrote none, and did not wait until the file was on the
-disk, so that a power cut may have torn it. The file is read when the znodes turn out to be older
-(server/znode_recovery/restore_from_logs.py), and else only its first line.
+The CRC-32 covers everything after the first line. Earlier versions wrote no CRC and did not sync the file, so a power
+failure may have torn theirs. Startup reads only the first line, unless the store turns out to be outdated
+(server/znode_recovery/restore_from_logs.py).
 """
 
 from __future__ import annotations
@@ -24,14 +24,17 @@ from pykbroker.machine.files import Files
 
 NAME = "pykbroker.znodes"
 VERSION = "1"
-TRANSACTIONS = "transactions"  # what is counted of a broker's own znodes
-FIRST_LINE = 64  # bytes that it fits into
+TRANSACTIONS = "transactions"  # the kind of count for an embedded store
+FIRST_LINE = 64  # the first line fits into this many bytes
 CONNECT = "zookeeper.connect"
 
 
 class Count(NamedTuple):
-    """kind: of what; only counts of one kind can be compared. losses: how often znodes were lost or older before: others
-    took their place then, and began with a smaller number.
+    """A counter that orders the states of the metadata.
+
+    Attributes:
+        kind: What `number` counts. Only counts of the same kind are comparable.
+        losses: How often the metadata was lost or outdated before. Each replacement restarts at a smaller `number`.
     """
 
     number: int = 0
@@ -40,12 +43,12 @@ class Count(NamedTuple):
 
     @property
     def order(self) -> tuple[int, int]:
-        """By it, the later of two counts is the larger one."""
+        """The sort key: the later of two counts has the larger one."""
         return self.losses, self.number
 
 
 class ZnodesCopy(NamedTuple):
-    """znodes: data by path. servers: `zookeeper.connect`; empty for a broker's own znodes, and of former commits."""
+    """The content of the file: data by znode path, and `zookeeper.connect` (empty for an embedded store or an old file)."""
 
     count: Count = Count()  # type: ignore[assignment]  # hides tuple.count
     znodes: Mapping[str, bytes] = {}
@@ -53,12 +56,12 @@ class ZnodesCopy(NamedTuple):
 
 
 def write(files: Files, directories: Iterable[str], copy: ZnodesCopy) -> int:
-    """Returns its size in bytes. Raises: OSError."""
+    """Durably write the copy to each directory, and return its size in bytes."""
     number, kind, losses = copy.count
-    noted = dict(copy.znodes)
+    entries = dict(copy.znodes)
     if copy.servers:
-        noted[CONNECT] = copy.servers.encode()
-    lines = [f"{path} ".encode() + data for path, data in noted.items() if b"\n" not in data]
+        entries[CONNECT] = copy.servers.encode()
+    lines = [f"{path} ".encode() + data for path, data in entries.items() if b"\n" not in data]
     rest = b"\n".join((b"%d" % len(lines), *lines, b""))
     data = f"{VERSION} {kind} {number} {losses} {crc32(rest)}\n".encode() + rest
     for directory in directories:
@@ -67,7 +70,7 @@ def write(files: Files, directories: Iterable[str], copy: ZnodesCopy) -> int:
 
 
 def noted_count(files: Files, directories: Iterable[str]) -> Count:
-    """The latest that any of these directories knows of; a number of 0: none does."""
+    """Return the latest count in any of the directories. Its number is 0 if none has one."""
     counts = (_first_line(files, f"{directory}/{NAME}") for directory in directories)
     return max(counts, key=lambda each: each.order, default=Count())
 
@@ -84,7 +87,7 @@ def _first_line(files: Files, path: str) -> Count:
 
 
 def _count_of(line: bytes) -> Count:
-    """losses is missing where former commits wrote it."""
+    """Parse the first line. Earlier versions wrote no `losses`."""
     version, kind, number, losses, *_ = *line[:FIRST_LINE].decode("ascii", "replace").split(), "", "", "", ""
     if version != VERSION or not number.isdecimal():
         return Count()
@@ -92,7 +95,7 @@ def _count_of(line: bytes) -> Count:
 
 
 def read(files: Files, directories: Iterable[str]) -> ZnodesCopy:
-    """The latest copy that is whole; an empty one if there is none."""
+    """Return the latest intact copy, or an empty one if there is none."""
     copies = (_read(files, f"{directory}/{NAME}") for directory in directories)
     return max(copies, key=lambda each: each.count.order, default=ZnodesCopy())
 
@@ -102,12 +105,14 @@ def _read(files: Files, path: str) -> ZnodesCopy:
         first, _, rest = files.read(path).partition(b"\n")
     except OSError:
         return ZnodesCopy()
-    sums = first.split()[4:]  # former commits wrote none
+    checksums = first.split()[4:]  # earlier versions wrote no CRC
     count, *lines = rest.split(b"\n")
-    is_whole = sums == [b"%d" % crc32(rest)] if sums else count.isdigit() and len(lines) == int(count) + 1
-    if not is_whole:
+    is_intact = (
+        checksums == [b"%d" % crc32(rest)] if checksums else count.isdigit() and len(lines) == int(count) + 1
+    )
+    if not is_intact:
         return ZnodesCopy()
     pairs = (line.partition(b" ") for line in lines[:-1])
-    noted = {path.decode(errors="replace"): data for path, _, data in pairs}
-    servers = noted.pop(CONNECT, b"").decode(errors="replace")
-    return ZnodesCopy(_count_of(first), noted, servers)
+    entries = {path.decode(errors="replace"): data for path, _, data in pairs}
+    servers = entries.pop(CONNECT, b"").decode(errors="replace")
+    return ZnodesCopy(_count_of(first), entries, servers)

@@ -27,7 +27,7 @@ def kept(disk: Any) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("left", [0, 1, SIZE - 1, SIZE, SIZE + 30])
-def test_a_last_segment_that_was_cut_after_a_clean_stop_heals(
+def test_last_segment_truncated_after_clean_shutdown_is_recovered(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture, left: int
 ) -> None:
     """Whatever the mark of the clean stop says; and clean stops after that do not bring the fault back."""
@@ -37,7 +37,9 @@ def test_a_last_segment_that_was_cut_after_a_clean_stop_heals(
     del data_of(disk, "/d/t-0/00000000000000000018.log")[left:]
     expected = 18 + left // SIZE * 3
     log = open_log(disk, clean=True, recovery_point=24, **SMALL)
-    assert lines(caplog)[-1].startswith(f"/d/t-0 ends at offset {expected}, and was flushed up to 24")
+    assert lines(caplog)[-1].startswith(
+        f"Log /d/t-0 ends at offset {expected} but was flushed up to offset 24"
+    )
     assert first_offsets(log) == list(range(0, expected, 3))
     for _ in range(2):
         log.append(BATCHES[0], 0, 1000)
@@ -47,7 +49,7 @@ def test_a_last_segment_that_was_cut_after_a_clean_stop_heals(
     assert not lines(caplog)
 
 
-def test_segments_that_are_gone_are_missed(
+def test_missing_segments_are_reported(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     log = open_log(disk, **SMALL)
@@ -57,12 +59,14 @@ def test_segments_that_are_gone_are_missed(
         disk.unlink(f"/d/t-0/{base:020}.log")
         log = open_log(disk, clean=True, recovery_point=24, **SMALL)
         assert log.log_end_offset == left
-        assert lines(caplog)[-1].startswith(f"/d/t-0 ends at offset {left}, and was flushed up to 24")
+        assert lines(caplog)[-1].startswith(
+            f"Log /d/t-0 ends at offset {left} but was flushed up to offset 24"
+        )
         log.close()
 
 
 @pytest.mark.parametrize("claimed", [0, 21, 22, 27])
-def test_a_checkpoint_that_the_log_does_not_bear_out_is_not_believed(
+def test_recovery_point_that_contradicts_the_log_is_ignored(
     disk: Any, open_log: Callable[..., Log], claimed: int
 ) -> None:
     log = open_log(disk, **SMALL)
@@ -72,7 +76,7 @@ def test_a_checkpoint_that_the_log_does_not_bear_out_is_not_believed(
     assert (log.log_end_offset, first_offsets(log)) == (24, list(range(0, 24, 3)))
 
 
-def test_one_flipped_bit_ends_the_log_and_what_was_behind_it_is_kept(
+def test_flipped_bit_truncates_the_log_and_quarantines_the_rest(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     log = open_log(disk, **SMALL)
@@ -89,14 +93,14 @@ def test_one_flipped_bit_ends_the_log_and_what_was_behind_it_is_kept(
     assert first_offsets(log) == [0, 3, 6]
     assert kept(disk) == behind
     (line,) = lines(caplog)
-    assert f"/d/t-0 is cut at offset 9: there is no valid batch at byte {SIZE} of 0000000000000" in line
-    assert f"{5 * SIZE} bytes behind it, up to 15 records, are kept there in {', '.join(behind)}" in line
+    assert f"Truncated log /d/t-0 to offset 9: no valid batch at byte {SIZE} of 0000000000000" in line
+    assert f"{5 * SIZE} bytes (up to 15 records). Quarantine files: {', '.join(behind)}" in line
     log.abandon()
     log = open_log(disk, **SMALL)
     assert (first_offsets(log), lines(caplog)) == ([0, 3, 6], [])
 
 
-def test_what_an_earlier_recovery_kept_is_not_written_over(disk: Any, open_log: Callable[..., Log]) -> None:
+def test_quarantine_does_not_overwrite_earlier_files(disk: Any, open_log: Callable[..., Log]) -> None:
     for _ in range(2):
         log = open_log(disk)
         log.append(BATCHES[0], 0, 1000)
@@ -106,7 +110,7 @@ def test_what_an_earlier_recovery_kept_is_not_written_over(disk: Any, open_log: 
     assert sorted(kept(disk)) == ["00000000000000000000.log-2.cut", "00000000000000000000.log.cut"]
 
 
-def test_room_that_was_made_in_advance_is_no_loss(
+def test_preallocated_space_is_not_reported_as_loss(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     log = open_log(disk, preallocate=True, segment_bytes=450)
@@ -116,7 +120,7 @@ def test_room_that_was_made_in_advance_is_no_loss(
     assert (kept(disk), lines(caplog)) == ({}, [])
 
 
-def test_records_that_became_zeros_are_told_once(
+def test_zeroed_records_are_reported_once(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     log = open_log(disk)
@@ -125,12 +129,12 @@ def test_records_that_became_zeros_are_told_once(
     data_of(disk)[-SIZE:] = bytes(SIZE)
     assert open_log(disk).log_end_offset == 21
     (line,) = lines(caplog)
-    assert line.startswith(f"/d/t-0 ends at offset 21, and {SIZE} bytes of zeros stood behind it")
+    assert line.startswith(f"Log /d/t-0 ends at offset 21, followed by {SIZE} bytes of zeros")
     open_log(disk).abandon()
     assert (kept(disk), lines(caplog)) == ({}, [])
 
 
-def test_a_full_disk_keeps_nothing_aside_and_opens_the_log(
+def test_log_opens_when_quarantine_fails_on_full_disk(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     log = open_log(disk)
@@ -140,10 +144,10 @@ def test_a_full_disk_keeps_nothing_aside_and_opens_the_log(
     disk.capacity = sum(len(inode.data) for inode in disk.names.values())
     assert open_log(disk).log_end_offset == 21
     assert kept(disk) == {}
-    assert "nowhere (No space left on device)" in lines(caplog)[0]
+    assert "not written (No space left on device)" in lines(caplog)[0]
 
 
-def test_a_start_offset_behind_the_log_does_not_remove_its_records(
+def test_start_offset_after_log_end_quarantines_the_records(
     disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture
 ) -> None:
     """One changed digit in a checkpoint must not cost a log."""
@@ -153,10 +157,10 @@ def test_a_start_offset_behind_the_log_does_not_remove_its_records(
     log = open_log(disk, clean=True, recovery_point=24, log_start_offset=90, **SMALL)
     assert (log.log_start_offset, log.log_end_offset) == (90, 90)
     assert sum(map(len, kept(disk).values())) == 8 * SIZE
-    assert "the log begins at 90" in lines(caplog)[0]
+    assert "before the log start offset 90" in lines(caplog)[0]
 
 
-def test_what_stands_before_the_damage_of_a_segment_without_indexes_can_be_read(
+def test_batches_before_corruption_are_readable_without_indexes(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
     log = open_log(disk, **SMALL)

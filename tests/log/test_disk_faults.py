@@ -23,7 +23,7 @@ def used(disk: Any) -> int:
 
 
 @pytest.mark.parametrize("room", [0, 1, 15, 16, 17, 60, 61, len(BATCH) - 1])
-def test_a_full_disk_stores_nothing_of_the_batch(disk: Any, open_log: Callable[..., Log], room: int) -> None:
+def test_full_disk_stores_no_part_of_the_batch(disk: Any, open_log: Callable[..., Log], room: int) -> None:
     log = open_log(disk)
     log.append(BATCH, 0, 1000)
     before = figures(log)
@@ -42,9 +42,7 @@ def test_a_full_disk_stores_nothing_of_the_batch(disk: Any, open_log: Callable[.
     assert open_log(disk).log_end_offset == 6
 
 
-def test_what_could_not_be_cut_off_is_cut_off_before_the_next_append(
-    disk: Any, open_log: Callable[..., Log]
-) -> None:
+def test_torn_write_is_truncated_before_the_next_append(disk: Any, open_log: Callable[..., Log]) -> None:
     log = open_log(disk)
     log.append(BATCH, 0, 1000)
     disk.capacity = used(disk) + 100
@@ -60,9 +58,7 @@ def test_what_could_not_be_cut_off_is_cut_off_before_the_next_append(
 
 
 @pytest.mark.parametrize("room", range(0, 200, 8))
-def test_a_disk_that_fills_up_while_a_segment_rolls(
-    disk: Any, open_log: Callable[..., Log], room: int
-) -> None:
+def test_disk_fills_up_during_roll(disk: Any, open_log: Callable[..., Log], room: int) -> None:
     """Wherever in the roll it happens (indexes, snapshot, new file, batch), nothing is lost and nothing comes twice."""
     options = {"segment_bytes": 2 * len(BATCH), "index_interval_bytes": 10}
     log = open_log(disk, **options)
@@ -82,7 +78,7 @@ def test_a_disk_that_fills_up_while_a_segment_rolls(
     assert (first_offsets(log), log.truncated_bytes) == (expected, 0)
 
 
-def test_an_idempotent_batch_that_found_no_room_is_no_duplicate(
+def test_idempotent_batch_rejected_by_full_disk_is_not_a_duplicate(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
     log = open_log(disk)
@@ -99,7 +95,7 @@ def test_an_idempotent_batch_that_found_no_room_is_no_duplicate(
     assert (appended.base_offset, appended.duplicate) == (1, False)
 
 
-def test_after_a_failed_fsync_nothing_more_is_appended(disk: Any, open_log: Callable[..., Log]) -> None:
+def test_failed_fsync_rejects_further_appends(disk: Any, open_log: Callable[..., Log]) -> None:
     """The kernel may have thrown the pages away: to go on would build on what is not there."""
     log = open_log(disk)
     log.append(BATCH, 0, 1000)
@@ -107,7 +103,7 @@ def test_after_a_failed_fsync_nothing_more_is_appended(disk: Any, open_log: Call
     with pytest.raises(OSError, match="Input/output"):
         log.flush()
     disk.fsync_fails = False
-    with pytest.raises(OSError, match="disk failed earlier"):
+    with pytest.raises(OSError, match="earlier disk error"):
         log.append(BATCH, 0, 1000)
     assert log.recovery_point == 0
     assert first_offsets(log) == [0]
@@ -115,7 +111,7 @@ def test_after_a_failed_fsync_nothing_more_is_appended(disk: Any, open_log: Call
     assert open_log(disk).log_end_offset == 3
 
 
-def test_a_flush_that_found_no_descriptor_can_be_tried_again_but_such_a_stop_is_not_clean(
+def test_flush_without_file_descriptors_is_retriable_but_close_is_unclean(
     disk: Any, open_log: Callable[..., Log], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     log = open_log(disk)
@@ -130,9 +126,7 @@ def test_a_flush_that_found_no_descriptor_can_be_tried_again_but_such_a_stop_is_
     assert close_logs([log], run_one_by_one) == [refusal]
 
 
-def test_a_flush_in_another_thread_covers_what_was_there_when_it_began(
-    disk: Any, open_log: Callable[..., Log]
-) -> None:
+def test_concurrent_flush_covers_the_records_at_its_start(disk: Any, open_log: Callable[..., Log]) -> None:
     log = open_log(disk, segment_bytes=2 * len(BATCH))
     for _ in range(3):
         log.append(BATCH, 0, 1000)
@@ -148,7 +142,7 @@ def test_a_flush_in_another_thread_covers_what_was_there_when_it_began(
     assert log.begin_flush() is None
 
 
-def test_a_flush_does_not_vouch_for_what_has_taken_the_place_of_a_cut(
+def test_flush_does_not_cover_records_appended_after_truncation(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
     log = open_log(disk)
@@ -166,9 +160,7 @@ def test_a_flush_does_not_vouch_for_what_has_taken_the_place_of_a_cut(
     assert log.recovery_point == log.log_end_offset == 9
 
 
-def test_a_log_that_is_closed_while_a_flush_runs_keeps_its_files_open_for_it(
-    disk: Any, open_log: Callable[..., Log]
-) -> None:
+def test_close_during_flush_keeps_pinned_files_open(disk: Any, open_log: Callable[..., Log]) -> None:
     log = open_log(disk)
     log.append(BATCH, 0, 1000)
     job = log.begin_flush()
@@ -180,7 +172,7 @@ def test_a_log_that_is_closed_while_a_flush_runs_keeps_its_files_open_for_it(
     assert disk.open_files == 0
 
 
-def test_a_closed_log_is_not_opened_again_by_its_old_user(disk: Any, open_log: Callable[..., Log]) -> None:
+def test_closed_log_does_not_reopen_its_files(disk: Any, open_log: Callable[..., Log]) -> None:
     """Its path may belong to a new topic of the same name by then."""
     old = open_log(disk)
     old.append(BATCH, 0, 1000)
@@ -190,7 +182,7 @@ def test_a_closed_log_is_not_opened_again_by_its_old_user(disk: Any, open_log: C
         old.append(BATCH, 0, 1000)
 
 
-def test_a_log_is_recovered_and_read_on_a_full_disk(disk: Any, open_log: Callable[..., Log]) -> None:
+def test_log_is_recovered_and_read_on_full_disk(disk: Any, open_log: Callable[..., Log]) -> None:
     """What recovery would write is written when there is room again."""
     options = {"segment_bytes": 2 * len(BATCH), "index_interval_bytes": 10}
     log = open_log(disk, **options)
@@ -215,7 +207,7 @@ def test_a_log_is_recovered_and_read_on_a_full_disk(disk: Any, open_log: Callabl
     assert log.truncated_bytes == 0
 
 
-def test_a_log_of_which_nothing_is_cut_goes_on_when_there_is_room(
+def test_log_that_truncated_nothing_resumes_when_space_is_freed(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
     """A follower drops the epoch that it was to lead in, while its disk is full. Others wait for its return."""
@@ -234,7 +226,7 @@ def test_a_log_of_which_nothing_is_cut_goes_on_when_there_is_room(
     assert log.epochs.epochs == [0, 2]
 
 
-def test_a_follower_claims_no_epoch_of_records_that_found_no_room(
+def test_follower_drops_epochs_of_batches_rejected_by_full_disk(
     disk: Any, open_log: Callable[..., Log]
 ) -> None:
     """It would be taken for one that agrees with its leader behind the end of its log."""
@@ -252,7 +244,7 @@ def test_a_follower_claims_no_epoch_of_records_that_found_no_room(
     assert follower.epochs.epochs == leader.epochs.epochs == [0, 3, 5]
 
 
-def test_a_log_that_could_not_be_cut_takes_nothing_more(disk: Any, open_log: Callable[..., Log]) -> None:
+def test_failed_truncation_rejects_further_appends(disk: Any, open_log: Callable[..., Log]) -> None:
     """What is appended to a file that lost its name is gone with the next start."""
     options = {"segment_bytes": 2 * len(BATCH)}
     log = open_log(disk, **options)
@@ -262,7 +254,7 @@ def test_a_log_that_could_not_be_cut_takes_nothing_more(disk: Any, open_log: Cal
     with pytest.raises(OSError, match="space"):
         log.truncate_to(5)
     disk.renames_left = None
-    with pytest.raises(OSError, match="failed earlier"):
+    with pytest.raises(OSError, match="earlier disk error"):
         log.append(BATCH, 0, 1000)
     log.abandon()
     log = open_log(disk, **options)

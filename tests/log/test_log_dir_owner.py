@@ -16,7 +16,7 @@ from pykbroker.testing.disk import MemoryDisk
 from tests.log.log_directories import SETTINGS, TOPIC_ID, refused, start
 
 
-def test_a_new_directory_is_signed(disk: Any) -> None:
+def test_new_directory_gets_meta_properties(disk: Any) -> None:
     dirs = start(disk)
     assert disk.read("/data/meta.properties") == b"#\ncluster.id=abc\nversion=0\nbroker.id=0\n"
     assert (dirs.cluster_id, dirs.logs) == ("abc", {})
@@ -25,21 +25,21 @@ def test_a_new_directory_is_signed(disk: Any) -> None:
     assert not disk.locks
 
 
-def test_another_brokers_or_clusters_directory_is_refused(disk: Any) -> None:
+def test_directory_of_another_broker_or_cluster_is_rejected(disk: Any) -> None:
     start(disk).close()
     assert "broker.id=1: /data belongs to broker 0" in refused(disk, broker_id=1)
-    assert "belongs to cluster abc, and this is xyz" in refused(disk, cluster_id="xyz")
+    assert "belongs to cluster abc, but this is cluster xyz" in refused(disk, cluster_id="xyz")
     start(disk).abandon()
 
 
-def test_krafts_directory_is_refused(disk: Any) -> None:
+def test_kraft_directory_is_rejected(disk: Any) -> None:
     disk.mkdir("/data")
     disk.atomic_write("/data/meta.properties", b"version=1\nnode.id=1\ncluster.id=abc\n")
     assert "version 1" in refused(disk)
 
 
 @pytest.mark.parametrize("damage", [b"", bytes(60), b"\xff\xfe"], ids=["empty", "zeros", "no text"])
-def test_a_damaged_signature_says_what_to_do(disk: Any, damage: bytes) -> None:
+def test_corrupt_meta_properties_error_names_the_fix(disk: Any, damage: bytes) -> None:
     dirs = start(disk)
     dirs.create("t", 0, TOPIC_ID, SETTINGS, 1000)
     dirs.close()
@@ -49,7 +49,7 @@ def test_a_damaged_signature_says_what_to_do(disk: Any, damage: bytes) -> None:
     assert list(start(disk).logs) == [("t", 0)]
 
 
-def test_a_directory_with_foreign_ones_in_it_is_refused(disk: Any) -> None:
+def test_new_directory_with_unknown_subdirectories_is_rejected(disk: Any) -> None:
     disk.mkdir("/data/holiday pictures")
     assert "holiday pictures" in refused(disk)
     disk.rmdir("/data/holiday pictures")
@@ -57,7 +57,7 @@ def test_a_directory_with_foreign_ones_in_it_is_refused(disk: Any) -> None:
     assert "nonumber-x" in refused(disk)
 
 
-def test_no_directory_is_made_among_the_logs_of_a_broker(disk: Any) -> None:
+def test_log_directory_is_not_created_inside_another(disk: Any) -> None:
     """`--data-dir /kafka` has its logs in /kafka/log."""
     start(disk, "/kafka").close()
     said = refused(disk, "/kafka/log")
@@ -67,11 +67,11 @@ def test_no_directory_is_made_among_the_logs_of_a_broker(disk: Any) -> None:
     start(disk, "/kafka/log").close()
 
 
-def test_a_directory_named_twice_is_refused(disk: Any) -> None:
+def test_duplicate_directory_is_rejected(disk: Any) -> None:
     assert "twice" in refused(disk, "/data", "/data/../data")
 
 
-def test_foreign_directories_in_one_of_ours_are_left_alone(disk: Any) -> None:
+def test_unknown_subdirectories_of_own_directory_are_ignored(disk: Any) -> None:
     start(disk).close()
     disk.mkdir("/data/t-0.bak")
     disk.mkdir("/data/lost+found")
@@ -79,12 +79,12 @@ def test_foreign_directories_in_one_of_ours_are_left_alone(disk: Any) -> None:
     assert disk.exists("/data/t-0.bak")
 
 
-def test_a_file_system_of_its_own_may_be_a_log_directory(disk: Any) -> None:
+def test_file_system_root_can_be_a_log_directory(disk: Any) -> None:
     disk.mkdir("/data/lost+found")
     start(disk).close()
 
 
-def test_one_process_at_a_time(tmp_path: Path) -> None:
+def test_lock_excludes_a_second_process(tmp_path: Path) -> None:
     """The lock is fcntl's, as Java takes it; a second broker gets one clear line."""
     path = str(tmp_path / "data")
     dirs = start(DiskFiles(), path)
@@ -106,12 +106,12 @@ def test_one_process_at_a_time(tmp_path: Path) -> None:
     assert other() == ""
 
 
-def test_a_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
+def test_directory_that_cannot_be_created_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(StartError, match="cannot be used"):
         LogDirs.open(DiskFiles(), [str(tmp_path / "file" / "data")])
 
 
-def test_a_full_disk_is_not_said_to_be_forbidden() -> None:
-    with pytest.raises(StartError, match="; mend that, or give another directory"):
+def test_full_disk_is_not_reported_as_permission_error() -> None:
+    with pytest.raises(StartError, match="; fix that, or use another directory"):
         LogDirs.open(MemoryDisk(capacity=0), ["/data"])

@@ -9,13 +9,13 @@ from tests.log.disk_without_capitals import DiskWithoutCapitals
 from tests.log.log_directories import BATCH, SETTINGS, TOPIC_ID, start
 
 
-def test_a_log_keeps_its_directory_to_itself() -> None:
+def test_name_that_differs_only_in_case_is_rejected() -> None:
     disk = DiskWithoutCapitals()
     dirs = start(disk)
     assert dirs.ignore_case
     log = dirs.create("Events", 0, TOPIC_ID, SETTINGS, 1000)
     log.append(BATCH, 0, 1000)
-    with pytest.raises(FileExistsError, match="capital letters"):
+    with pytest.raises(FileExistsError, match="differs only in case"):
         dirs.create("events", 0, TOPIC_ID[::-1], SETTINGS, 1000)
     dirs.delete("events", 0, bytes(16))
     assert dirs.doomed == []
@@ -30,7 +30,7 @@ def test_a_log_keeps_its_directory_to_itself() -> None:
     again.close()
 
 
-def test_another_log_directory_takes_it() -> None:
+def test_name_that_differs_only_in_case_uses_another_log_directory() -> None:
     disk = DiskWithoutCapitals()
     dirs = start(disk, "/one", "/two")
     paths = {dirs.create(name, 0, None, SETTINGS, 1000).path for name in ("Events", "events")}
@@ -41,7 +41,7 @@ def test_another_log_directory_takes_it() -> None:
     again.close()
 
 
-def test_capitals_make_a_difference_elsewhere() -> None:
+def test_case_sensitive_file_system_allows_both_names() -> None:
     dirs = start(MemoryDisk())
     assert not dirs.ignore_case
     for name in ("Events", "events"):

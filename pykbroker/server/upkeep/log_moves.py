@@ -1,7 +1,7 @@
-"""Moves logs to other directories of this broker, one after the other, while they are written to and read. What a stop
-interrupts is gone on with after the next start (log/move_switch.py).
+"""The task that moves logs between this broker's log directories, one at a time, while they stay in use.
 
-(Kafka: ReplicaManager.alterReplicaLogDirs, ReplicaAlterLogDirsThread)
+A move that a shutdown interrupts starts again after the next startup (log/move_switch.py). Kafka counterparts:
+ReplicaManager.alterReplicaLogDirs and ReplicaAlterLogDirsThread.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
-FLUSHED_EACH = 64 * 1024 * 1024  # bytes: so that the last flush before the change is short
+FLUSHED_EACH = 64 * 1024 * 1024  # keeps the last flush before the switch short
 LONGEST_PAUSE_S = 1.0
 
 
@@ -42,18 +42,18 @@ class LogMoves:
         self._log_dirs = log_dirs
         self._clock = clock
         self._threads = threads
-        self._wanted: dict[TopicPartition, LogDir] = {}  # what is under way included
-        self._news = trio.Event()
+        self._requested: dict[TopicPartition, LogDir] = {}  # includes the move in progress
+        self._has_request = trio.Event()
 
     def order(self, topic: str, index: int, path: str) -> None:
-        """Have the log of a partition in that directory soon. One that is not there yet will be made there, even if
-        nobody has made the topic yet.
+        """Schedule the move of a partition's log to `path`, or its creation there if it does not exist yet.
 
-        Raises: ApiError LOG_DIR_NOT_FOUND, INVALID_REPLICA_ASSIGNMENT (it takes no new logs), UNKNOWN_TOPIC_OR_PARTITION,
-        REPLICA_NOT_AVAILABLE (not there yet), KAFKA_STORAGE_ERROR.
+        Raises:
+            ApiError: LOG_DIR_NOT_FOUND, INVALID_REPLICA_ASSIGNMENT (the directory is cordoned),
+                UNKNOWN_TOPIC_OR_PARTITION, REPLICA_NOT_AVAILABLE (the log does not exist yet) or KAFKA_STORAGE_ERROR.
         """
-        wanted = os.path.normcase(path)
-        to = next((each for each in self._log_dirs.dirs if os.path.normcase(each.path) == wanted), None)
+        normalized = os.path.normcase(path)
+        to = next((each for each in self._log_dirs.dirs if os.path.normcase(each.path) == normalized), None)
         if to is None:
             raise ApiError(ErrorCode.LOG_DIR_NOT_FOUND)
         if to.path in self._log_dirs.cordoned:
@@ -68,47 +68,46 @@ class LogMoves:
                 raise
             raise ApiError(ErrorCode.REPLICA_NOT_AVAILABLE) from None
         if key in to.logs:
-            self._wanted.pop(key, None)
+            self._requested.pop(key, None)
         else:
-            self._wanted[key] = to
-            self._news.set()
+            self._requested[key] = to
+            self._has_request.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
-        self._wanted = self._replicas.logs.unfinished_moves | self._wanted
+        """Run until cancelled."""
+        self._requested = self._replicas.logs.unfinished_moves | self._requested
         while True:
-            while self._wanted:
-                key, to = next(iter(self._wanted.items()))
+            while self._requested:
+                key, to = next(iter(self._requested.items()))
                 try:
                     await self._move(self._replicas.partition(*key), to)
                 except (ApiError, OSError) as error:
-                    logger.error("%s-%d cannot be moved to %s: %s", *key, to.path, error)
-                if self._wanted.get(key) is to:
-                    del self._wanted[key]
+                    logger.error("Failed to move %s-%d to log directory %s: %s", *key, to.path, error)
+                if self._requested.get(key) is to:
+                    del self._requested[key]
                 self._replicas.logs.has_deleted.set()
-            self._news = trio.Event()
-            await self._news.wait()
+            self._has_request = trio.Event()
+            await self._has_request.wait()
 
     async def _move(self, partition: Partition, to: LogDir) -> None:
-        """Raises: ApiError, OSError."""
         dirs, clock = self._log_dirs, self._clock
         move = move_switch.begin(dirs, partition.log, to, clock.random_bytes(16), clock.now_ms())
         try:
             await self._threads.run(move.make_known)
             await self._copy(move)
-            while self._is_wanted(partition, move):
-                # When there is nothing more to copy, nothing else can happen from here to the change.
-                if await self._step(move) == 0 and not await self._flushes(partition, move):
+            while self._is_still_requested(partition, move):
+                # If there is nothing left to copy or flush, neither call yields, so no append can precede the switch.
+                if await self._step(move) == 0 and not await self._flush_if_required(partition, move):
                     log = move_switch.replace(dirs, move, clock.random_bytes(16), clock.now_ms())
                     partition.take_log(log)
-                    await self._threads.run(dirs.sync_names)  # before the first one is removed
-                    logger.info("moved %s to %s", partition, to.path)
+                    await self._threads.run(dirs.sync_names)  # before the old log is removed
+                    logger.info("Moved %s to log directory %s", partition, to.path)
                     return
                 await trio.lowlevel.checkpoint()
         except OSError:
             while move.log_is_at is not None and not partition.closed:
                 await trio.sleep(LONGEST_PAUSE_S)
-                if not partition.closed:  # else another topic's log may have that name
+                if not partition.closed:  # otherwise another topic's log may have that name
                     move_switch.take_back(dirs, move)
             raise
         except trio.Cancelled:
@@ -119,20 +118,19 @@ class LogMoves:
             if move in dirs.moves.values():
                 move_switch.give_up(dirs, move)
 
-    async def _flushes(self, partition: Partition, move: Move) -> bool:
-        """Where records count only once they are on the disk, they have to be so in the copy. False if there is nothing to
-        do."""
+    async def _flush_if_required(self, partition: Partition, move: Move) -> bool:
+        """Flush the future log if flush.messages promises durability for its records. Return whether a flush was needed."""
         if not partition.flush_messages or move.copy.recovery_point >= move.copy.log_end_offset:
             return False
         await self._flush(move.copy)
         return True
 
-    def _is_wanted(self, partition: Partition, move: Move) -> bool:
+    def _is_still_requested(self, partition: Partition, move: Move) -> bool:
         key = partition.topic, partition.index
-        return self._wanted.get(key) is move.to and partition.log is move.log and not partition.closed
+        return self._requested.get(key) is move.to and partition.log is move.log and not partition.closed
 
     async def _step(self, move: Move) -> int:
-        """Copies the next piece; its bytes. Waits only where it is large. Raises: ApiError, OSError."""
+        """Copy the next chunk and return its size. This yields only for a large batch."""
         count = move.step(self._clock.now_ms())
         if move.large is not None:
             await self._threads.run(move.write)
@@ -140,10 +138,10 @@ class LogMoves:
         return count
 
     async def _copy(self, move: Move) -> None:
-        """Nearly everything, and durably. Raises: ApiError, OSError."""
+        """Copy and flush the log until the future log has nearly caught up."""
         key = move.log.topic, move.log.partition
         unflushed = 0
-        while self._wanted.get(key) is move.to:
+        while self._requested.get(key) is move.to:
             count = await self._step(move)
             unflushed += count
             if unflushed >= FLUSHED_EACH or not count:
@@ -151,18 +149,17 @@ class LogMoves:
                 unflushed = 0
             if not count:
                 return
-            await self._keep_pace(count)
+            await self._throttle(count)
 
-    async def _keep_pace(self, count: int) -> None:
-        """replica.alter.log.dirs.io.max.bytes.per.second, which may change meanwhile."""
-        pace = self._replicas.throttles.moving
-        pace.copied(count, self._clock.monotonic_ms())
+    async def _throttle(self, count: int) -> None:
+        """Enforce replica.alter.log.dirs.io.max.bytes.per.second, which may change during the wait."""
+        throttle = self._replicas.throttles.moving
+        throttle.copied(count, self._clock.monotonic_ms())
         await trio.lowlevel.checkpoint()
-        while (wait_ms := pace.wait_ms(self._clock.monotonic_ms())) > 0:  # noqa: ASYNC110 - time passes, no event
+        while (wait_ms := throttle.wait_ms(self._clock.monotonic_ms())) > 0:  # noqa: ASYNC110 - waits for time, not an event
             await trio.sleep(min(wait_ms / 1000, LONGEST_PAUSE_S))
 
     async def _flush(self, log: Log) -> None:
-        """Raises: OSError."""
         while (job := log.begin_flush()) is not None:
             try:
                 await self._threads.run(job.run)

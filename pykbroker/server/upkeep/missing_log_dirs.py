@@ -1,10 +1,10 @@
-"""Log directories that are not where they were: somebody has deleted or moved them, or unmounted their disk.
+"""The detection of log directories that were deleted, moved or unmounted while the broker runs.
 
-Whoever writes to open files does not notice. Producers would be told that their records are safe until the next stop, and
-then nothing is there. So the places are looked at every few seconds, and the logs of a missing directory take no more
-records. They go on if that very directory is back; another one at its place is not theirs.
+Writes to open files still succeed in that case, so producers would get acknowledgements for records that are gone after
+the next restart. This task checks the paths every few seconds, and the logs of a missing directory reject appends. They
+resume only if the same directory returns, not if another one appears at its path.
 
-Kafka notices it as soon, when it next writes its high watermarks, and does without the directory until a restart.
+Kafka notices this as quickly, at its next high watermark checkpoint, but keeps the directory offline until a restart.
 """
 
 from __future__ import annotations
@@ -26,44 +26,45 @@ EACH_MS = 5_000
 
 
 class MissingLogDirs:
-    """is_back: called when logs are used again."""
+    """Watches the log directories. `on_restored` is called when a missing one has returned."""
 
-    def __init__(self, log_dirs: LogDirs, threads: Threads, is_back: Callable[[], object]) -> None:
+    def __init__(self, log_dirs: LogDirs, threads: Threads, on_restored: Callable[[], object]) -> None:
         self._log_dirs = log_dirs
         self._threads = threads
-        self._is_back = is_back
-        self._missing: dict[str, OSError] = {}  # by path: what its logs are refused with
-        # What is ours, by path. Recovery comes before the first round, and may take long.
-        self._ours: dict[str, set[str]] = {}
+        self._on_restored = on_restored
+        self._missing: dict[str, OSError] = {}  # by path: the error with which its logs reject appends
+        # The identities of each directory, by path. They are read now, because a long recovery may precede the first
+        # check.
+        self._identities: dict[str, set[str]] = {}
         for each in log_dirs.dirs:
             with suppress(OSError):
-                self._ours[each.path] = found_at(log_dirs.files, each.path)
+                self._identities[each.path] = found_at(log_dirs.files, each.path)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         files = self._log_dirs.files
         while True:
             for directory in self._log_dirs.dirs:
                 path = directory.path
                 try:
-                    there = await self._threads.run(found_at, files, path)
-                except OSError:  # a disk that fails is noticed by whoever writes to it
+                    current = await self._threads.run(found_at, files, path)
+                except OSError:  # a write will detect a failing disk
                     continue
-                if not there or self._ours.setdefault(path, there).isdisjoint(there):
-                    self._refuse(directory)
+                if not current or self._identities.setdefault(path, current).isdisjoint(current):
+                    self._take_offline(directory)
                 elif path in self._missing:
-                    self._go_on(directory)
+                    self._restore(directory)
             await pause(EACH_MS)
 
-    def _refuse(self, directory: LogDir) -> None:
-        """Also what was opened since."""
+    def _take_offline(self, directory: LogDir) -> None:
+        """Make the directory's logs reject appends, including any that were opened since the last check."""
         error = self._missing.get(directory.path)
         if error is None:
-            error = OSError(errno.ENOENT, "its directory was deleted, moved or unmounted", directory.path)
+            error = OSError(errno.ENOENT, "the log directory was deleted, moved or unmounted", directory.path)
             self._missing[directory.path] = error
             logger.error(
-                "%s was deleted, moved or unmounted: its %d logs take no more records until it is back; if it was deleted,"
-                " restart the broker",
+                "Log directory %s was deleted, moved or unmounted: its %d logs reject appends until it is back. If it was"
+                " deleted, restart the broker",
                 directory.path,
                 len(directory.logs),
             )
@@ -71,23 +72,24 @@ class MissingLogDirs:
         for log in directory.logs.values():
             log.failure = log.failure or error
 
-    def _go_on(self, directory: LogDir) -> None:
+    def _restore(self, directory: LogDir) -> None:
         error = self._missing.pop(directory.path)
-        logger.warning("%s is back", directory.path)
+        logger.warning("Log directory %s is back: its logs accept appends again", directory.path)
         directory.is_missing = False
         for log in directory.logs.values():
             if log.failure is error:
                 log.failure = None
-        self._is_back()
+        self._on_restored()
 
 
 def found_at(files: Files, path: str) -> set[str]:
-    """The directory there and the lock file in it, as far as there are such. May run in another thread. Raises: OSError.
+    """Return the identities of the directory and its lock file, if they exist. This may run in a worker thread.
 
-    Two, because some file systems number files anew now and then, and somebody may remove the lock file alone.
+    Either one is enough for a match, because some file systems renumber files, and an operator may remove the lock
+    file.
     """
-    found: set[str] = set()
+    identities: set[str] = set()
     with suppress(FileNotFoundError, NotADirectoryError):
         for each in (path, f"{path}/{LOCK}"):
-            found.add(files.identity(each))
-    return found
+            identities.add(files.identity(each))
+    return identities

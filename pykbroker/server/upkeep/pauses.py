@@ -1,13 +1,13 @@
-"""The pause between two rounds of a task that a setting paces."""
+"""The sleep between the rounds of a periodic task."""
 
 import trio
 
 SHORTEST_PAUSE_MS = 100
-"""What a setting of 0 ms between two rounds comes to."""
+"""The interval that applies if a setting asks for less, such as 0."""
 
 
 def at_least_shortest(setting_ms: float) -> float:
-    """Seconds to wait for a setting in ms."""
+    """Convert an interval setting to seconds, and apply the minimum."""
     return max(SHORTEST_PAUSE_MS, setting_ms) / 1000
 
 

@@ -1,9 +1,8 @@
-"""Retention at work: every log is looked at now and then, and what went leaves the disk a little later.
+"""The retention task, which periodically deletes expired segments. Kafka counterpart: LogManager.cleanupLogs.
 
-One task begins log.initial.task.delay.ms after the start and goes over all logs every log.retention.check.interval.ms, with
-other work in between. What goes is decided in log/retention.py; settings are those of the moment. The files of a segment
-that left its log, for whatever reason, stay under .deleted names for file.delete.delay.ms; those that are still there when
-the broker stops are removed by the next start. (Kafka: LogManager.cleanupLogs, LocalLog.deleteSegmentFiles)
+It starts log.initial.task.delay.ms after startup, and checks all logs every log.retention.check.interval.ms with their
+current settings. log/retention.py has the rules. The files of any segment that leaves a log keep the suffix .deleted
+for file.delete.delay.ms. If the broker shuts down first, the next startup removes them.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ logger = get_logger(__name__)
 
 
 class Retention(NamedTuple):
-    """partitions: all that this broker holds, now. config: the broker's settings, now."""
+    """The retention task. `partitions` and `config` return this broker's current partitions and config."""
 
     files: Files
     partitions: Callable[[], Iterable[Partition]]
@@ -40,9 +39,10 @@ class Retention(NamedTuple):
     time: RetentionClock
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Run until cancelled."""
         async with trio.open_nursery() as nursery:
-            await self.time.compare()  # by a clock that is behind nothing is old, and clients are refused
+            # warn early: a slow clock expires nothing, and makes the broker reject records
+            await self.time.compare()
             is_compared = True
             while True:
                 turns = Turns(self.clock)
@@ -53,41 +53,41 @@ class Retention(NamedTuple):
                     if partition.is_leader and not is_compared:
                         is_compared = True
                         await self.time.compare()
-                    while self._look_at(partition, nursery) or await self._look_closer(partition):
+                    while self._delete_expired(partition, nursery) or await self._check_timestamps(partition):
                         await trio.lowlevel.checkpoint()
                 await pause(self.config().integer("log.retention.check.interval.ms"))
                 is_compared = False
 
-    def _look_at(self, partition: Partition, nursery: trio.Nursery) -> bool:
-        """Delete the oldest segments that are to go; whether there may be more."""
+    def _delete_expired(self, partition: Partition, nursery: trio.Nursery) -> bool:
+        """Delete a log's expired segments, and return whether there may be more."""
         log = partition.log
         if partition.closed or log.failure is not None:
             return False
-        found: Sequence[Breach] = ()
+        deleted: Sequence[Breach] = ()
         try:
-            found = delete_old_segments(
+            deleted = delete_old_segments(
                 log, partition.high_watermark, self.time.now_ms(), partition.is_leader
             )
-            if found:
+            if deleted:
                 partition.waiters.wake_fetches()
-            for breach in found:
+            for breach in deleted:
                 logger.info(
-                    "%s: deleting segments %s due to %s; the log starts at offset %d",
-                    partition,
+                    "Deleting segments %s of %s due to %s; the log start offset is now %d",
                     ", ".join(map(str, breach.bases)),
+                    partition,
                     breach.reason,
                     log.log_start_offset,
                 )
         except OSError as error:
-            logger.error("old segments of %s cannot be deleted: %s", partition, error)
+            logger.error("Failed to delete expired segments of %s: %s", partition, error)
         if log.aside:
             paths, log.aside = log.aside, []
             delay_ms = partition.settings.file_delete_delay_ms
             nursery.start_soon(remove_later, self.files, self.threads, paths, delay_ms)
-        return sum(len(breach.bases) for breach in found) >= REMOVED_AT_ONCE
+        return sum(len(breach.bases) for breach in deleted) >= REMOVED_AT_ONCE
 
-    async def _look_closer(self, partition: Partition) -> bool:
-        """Have the oldest segment read through, if it takes that to know how old it is. False if there is no need."""
+    async def _check_timestamps(self, partition: Partition) -> bool:
+        """Scan the oldest segment if that is needed to know its age, and return whether it was scanned."""
         log = partition.log
         if partition.closed or log.failure is not None or not partition.is_leader:
             return False
@@ -95,18 +95,20 @@ class Retention(NamedTuple):
         try:
             if not in_doubt(log, self.time.now_ms()):
                 return False
-            dating = Dating(self.files, oldest, self.threads.pause)
-            await self.threads.run(dating.run)
+            check = Dating(self.files, oldest, self.threads.pause)
+            await self.threads.run(check.run)
         except OSError as error:
             if log.segments[0] is oldest:
-                logger.error("it cannot be seen how old the records of %s are: %s", partition, error)
+                logger.error(
+                    "Failed to check the timestamps in the oldest segment of %s: %s", partition, error
+                )
             return False
-        dating.end()
+        check.end()
         return True
 
 
 async def remove_later(files: Files, threads: Threads, paths: Sequence[str], delay_ms: int) -> None:
-    """Take files off the disk, file.delete.delay.ms after they left the log."""
+    """Delete the files at `paths` after `delay_ms` (file.delete.delay.ms)."""
 
     def remove() -> None:
         for path in paths:
@@ -116,4 +118,4 @@ async def remove_later(files: Files, threads: Threads, paths: Sequence[str], del
     try:
         await threads.run(remove)
     except OSError as error:
-        logger.error("deleted segments cannot be taken off the disk: %s", error)
+        logger.error("Failed to remove deleted segments from disk: %s", error)

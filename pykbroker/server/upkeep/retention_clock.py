@@ -1,8 +1,8 @@
-"""The time by which records are old enough to be deleted.
+"""The clock for time-based retention, which guards against a wrong system time.
 
-A clock that is far ahead, as after a virtual machine was resumed or somebody has set it, would have a broker delete all that
-it leads. The server of the znodes has another one, where it runs on another machine: the earlier of the two counts. A broker
-that keeps its znodes itself waits for a while, in which somebody may set the clock right.
+A clock can be far ahead after a virtual machine resumes or an operator sets it. The broker would then delete all
+records of the partitions that it leads. If the metadata store runs on another machine, the earlier of the two clocks
+counts. A broker with an embedded store instead ignores a forward jump for an hour, so that an operator can correct it.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ PATIENCE_S = 10.0
 RETRY_S = 0.5
 
 ServerTime = Callable[[], Awaitable[int | None]]
-"""What the clock of the znodes' server says, in ms; None: it is this broker's. Raises: ZkError."""
+"""Returns the metadata store's time in ms, or None if it uses this broker's clock. It may raise ZkError."""
 
 
 class RetentionClock:
-    """ahead_ms: how far this broker's clock is ahead, if that is much."""
+    """The broker's clock minus `ahead_ms`, which is 0 unless the clock is far ahead."""
 
     def __init__(self, clock: Clock, server_time: ServerTime | None, jumps: ClockJumps | None = None) -> None:
         self._clock = clock
@@ -37,38 +37,38 @@ class RetentionClock:
         return self._clock.now_ms() - self.ahead_ms
 
     async def compare(self) -> None:
-        """Before something is deleted. If nobody answers for a while, the last answer counts: the disk must not fill up."""
+        """Update `ahead_ms` before a deletion. After a timeout the last value stays, because the disk must not fill up."""
         if self._server_time is None:
-            return self._look_for_jump()
+            return self._check_for_jump()
         with trio.move_on_after(PATIENCE_S):
             while True:
                 try:
                     server_ms = await self._server_time()
                     break
-                except ZkError:  # a machine that was resumed has lost its session, and may have a wrong clock
+                except ZkError:  # a resumed machine has lost its session, and may have a wrong clock
                     await trio.sleep(RETRY_S)
             if server_ms is None:
-                return self._look_for_jump()
+                return self._check_for_jump()
             ahead_ms = self._clock.now_ms() - server_ms
             self.ahead_ms = ahead_ms if ahead_ms >= FAR_MS else 0
             if self.ahead_ms:
                 logger.warning(
-                    "this broker's clock is %d minutes ahead of ZooKeeper's, by which records are deleted for their age:"
-                    " set the one that is wrong",
+                    "This broker's clock is %d minutes ahead of ZooKeeper's, so time-based retention uses ZooKeeper's clock."
+                    " Correct the clock that is wrong",
                     self.ahead_ms // 60_000,
                 )
             elif ahead_ms <= -FAR_MS:
                 logger.warning(
-                    "this broker's clock is %d minutes behind ZooKeeper's: set the one that is wrong; records that are ahead"
-                    " of this broker's by more than log.message.timestamp.after.max.ms are refused (INVALID_TIMESTAMP)",
+                    "This broker's clock is %d minutes behind ZooKeeper's. Correct the clock that is wrong: records more"
+                    " than log.message.timestamp.after.max.ms ahead of this broker's are rejected (INVALID_TIMESTAMP)",
                     -ahead_ms // 60_000,
                 )
 
-    def _look_for_jump(self) -> None:
+    def _check_for_jump(self) -> None:
         before_ms, self.ahead_ms = self.ahead_ms, self._jumps.ahead_ms()
         if self.ahead_ms and not before_ms:
             logger.warning(
-                "this machine's clock was set forward by %d minutes: what is old only since then is deleted in an hour; if"
-                " the clock is wrong, set it right until then",
+                "This machine's clock was set forward by %d minutes. Records that expire because of this will be deleted"
+                " in an hour; if the clock is wrong, correct it before then",
                 self.ahead_ms // 60_000,
             )

@@ -1,8 +1,8 @@
-"""What a crash left is looked at before the broker serves: several logs at once, in threads.
+"""Log recovery at startup, in parallel worker threads. Kafka counterpart: LogManager.loadLogs.
 
-Only logs with much to read are recovered here, the largest first; the others are when somebody asks for them. Meanwhile the
-loop is free: a signal ends the recovery between two batches. Every few seconds a line says how far it is, and the
-checkpoints note what is done, so that the next start goes on from there. (Kafka: LogManager.loadLogs)
+Only logs that need a long scan are recovered here, the largest first. The others are recovered at first use. The event
+loop stays free, so a signal can stop the recovery between two batches. Every few seconds the progress is logged and
+checkpointed, so that the next startup continues from there.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MB = 1_000_000
 
 
 class StartupRecovery:
-    """settings_of: of a topic, as its logs are to have them. threads_per_dir: num.recovery.threads.per.data.dir."""
+    """Runs the recovery jobs. `threads_per_dir` is num.recovery.threads.per.data.dir."""
 
     def __init__(
         self,
@@ -45,20 +45,20 @@ class StartupRecovery:
         self._done = 0
 
     async def run(self) -> None:
-        """Returns when all are recovered, or kept as unopened. It may be cancelled at any time."""
+        """Run all jobs. A log whose job fails stays deferred. This can be cancelled at any time."""
         jobs = await self._threads.run(self._log_dirs.recovery_jobs)
         if not jobs:
             return
-        began_ms = self._clock.monotonic_ms()
+        started_ms = self._clock.monotonic_ms()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._tell, jobs)
+            nursery.start_soon(self._report_progress, jobs)
             async with trio.open_nursery() as workers:
                 for job in sorted(jobs, key=lambda job: job.size, reverse=True):
                     workers.start_soon(self._recover, job)
             nursery.cancel_scope.cancel()
-        took_s = (self._clock.monotonic_ms() - began_ms) / 1000
+        took_s = (self._clock.monotonic_ms() - started_ms) / 1000
         if took_s >= PROGRESS_S:
-            logger.info("recovered %d logs in %.0f s", len(jobs), took_s)
+            logger.info("Recovered %d logs in %.0f s", len(jobs), took_s)
 
     async def _recover(self, job: RecoveryJob) -> None:
         settings = self._settings_of(job.key[0])
@@ -67,17 +67,17 @@ class StartupRecovery:
                 job.run, settings, self._clock.now_ms(), lambda: self._threads.pause(0), limiter=self._limiter
             )
         except (OSError, StartError) as error:
-            logger.error("the log of %s-%d cannot be recovered: %s", *job.key, error)
+            logger.error("Failed to recover the log of %s-%d: %s", *job.key, error)
         else:
             self._log_dirs.note_recovered(job.key, end_offset)
         self._done += 1
 
-    async def _tell(self, jobs: Sequence[RecoveryJob]) -> None:
+    async def _report_progress(self, jobs: Sequence[RecoveryJob]) -> None:
         size = sum(job.size for job in jobs)
         while True:
             await trio.sleep(PROGRESS_S)
             logger.info(
-                "recovering logs after a crash: %d of %d, %.1f of %.1f MB",
+                "Recovering logs after an unclean shutdown: %d of %d logs, %.1f of %.1f MB",
                 self._done,
                 len(jobs),
                 sum(job.scanned for job in jobs) / MB,
@@ -89,10 +89,10 @@ class StartupRecovery:
 async def write_checkpoints(
     log_dirs: LogDirs, threads: Threads, high_watermarks: dict[TopicPartition, int] | None = None
 ) -> None:
-    """See `LogDirs.begin_checkpoint`. A failure is told, and the next time may do better."""
+    """Write the checkpoints in a worker thread. An error is only logged, because the next attempt may succeed."""
     if job := log_dirs.begin_checkpoint(high_watermarks):
         try:
             await threads.run(job.run)
             job.end()
         except OSError as error:
-            logger.error("the checkpoints cannot be written: %s", error)
+            logger.error("Failed to write the checkpoints: %s", error)

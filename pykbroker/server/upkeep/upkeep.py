@@ -1,9 +1,8 @@
-"""What has to be done to the logs now and then, whatever the clients do.
+"""The background tasks that maintain the logs. Kafka counterpart: the scheduled tasks of LogManager.
 
-One task each: it makes durable what flush.ms asks for and what segments have been rolled, writes the checkpoints from which
-recovery starts after a crash, forgets producers that were silent for too long, takes deleted logs off the disk, has old
-segments deleted (retention.py) and compacted topics compacted (compactor.py). What may take long there runs in a worker
-thread. (Kafka: LogManager.scala)
+There is one task each for time-based flushes, checkpoints, producer expiration, the removal of deleted logs, config
+updates, log directory moves, offline logs, missing log directories, retention (retention.py) and compaction
+(compactor.py). Slow work runs in worker threads.
 """
 
 from __future__ import annotations
@@ -33,14 +32,14 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-NAMED_AFTER_S = 5.0  # a new log by the checkpoints
-PURGE_AGAIN_S = 60.0  # after which deleted logs are tried again that the disk has not let go
-FLUSH_AGAIN_MS = 1_000  # after one for which readers wait has failed
-FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # pauses before a log that could not be opened is tried again
+NAMED_AFTER_S = 5.0  # from the creation of a log to the checkpoint that lists it
+PURGE_AGAIN_S = 60.0  # after deleted logs could not be removed
+FLUSH_AGAIN_MS = 1_000  # after a failed flush that consumers are waiting for
+FIRST_RETRY_MS, LAST_RETRY_MS = 5_000, 300_000  # the backoff for reopening offline logs
 
 
 class Upkeep:
-    """config: the broker's settings, now. image: the cluster, now."""
+    """Runs the maintenance tasks. `config` and `image` return the current broker config and metadata image."""
 
     def __init__(
         self,
@@ -64,21 +63,21 @@ class Upkeep:
         self._missing = MissingLogDirs(log_dirs, threads, replicas.disk_is_back)
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Run until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._write_checkpoints)
             nursery.start_soon(self._expire_producers)
             nursery.start_soon(self._flush_by_time)
             nursery.start_soon(self._purge_deleted)
-            nursery.start_soon(self._renew_settings)
+            nursery.start_soon(self._update_settings)
             nursery.start_soon(self.moves.run)
             nursery.start_soon(self._retry_failed)
             nursery.start_soon(self._missing.run)
-            nursery.start_soon(self._delete_old)
-            nursery.start_soon(self._compact)
+            nursery.start_soon(self._run_retention)
+            nursery.start_soon(self._run_cleaner)
 
     async def _write_checkpoints(self) -> None:
-        """Sooner for a new log: when it is gone, only a checkpoint shows that it is lost (log/replaced_disks.py)."""
+        """Checkpoint periodically, and soon after a log is created, because only a checkpoint reveals its loss."""
         while True:
             interval_ms = self._config().integer("log.flush.offset.checkpoint.interval.ms")
             with trio.move_on_after(at_least_shortest(interval_ms)):
@@ -88,7 +87,7 @@ class Upkeep:
             await self.checkpoint()
 
     async def checkpoint(self) -> None:
-        """Flush logs that have rolled a segment, then write from where recovery starts, if that is not what is written."""
+        """Flush the logs that have rolled a segment, then write the checkpoints that have changed."""
         for partition in list(self._replicas):
             log = partition.log
             if log.recovery_point < log.segments[-1].base_offset and log.failure is None:
@@ -96,12 +95,14 @@ class Upkeep:
         await write_checkpoints(self._log_dirs, self._threads, self._replicas.high_watermarks())
 
     async def _flush(self, partition: Partition) -> None:
-        with suppress(OSError):  # the partition has said so in the log
+        with suppress(OSError):  # the partition has already logged the error
             await partition.flush()
 
     async def _flush_by_time(self) -> None:
-        """flush.ms: no record stays without an fsync for longer. What flush.messages holds back from readers goes first:
-        after a crash there may be nobody else who waits for it.
+        """Enforce flush.ms, the longest time that a record may stay unflushed.
+
+        Records that flush.messages hides from consumers are flushed first, because after a crash no producer may be
+        waiting to trigger that flush.
         """
         replicas = self._replicas
         while True:
@@ -128,9 +129,9 @@ class Upkeep:
         while True:
             await pause(self._config().integer("producer.id.expiration.check.interval.ms"))
             now_ms = self._clock.now_ms() - self._jumps.ahead_ms()
-            longest_ms = self._config().integer("producer.id.expiration.ms")
+            expiration_ms = self._config().integer("producer.id.expiration.ms")
             for partition in list(self._replicas):
-                if partition.log.producers.remove_expired(now_ms, longest_ms):
+                if partition.log.producers.remove_expired(now_ms, expiration_ms):
                     await trio.lowlevel.checkpoint()
 
     async def _purge_deleted(self) -> None:
@@ -138,15 +139,17 @@ class Upkeep:
             await self._replicas.logs.has_deleted.wait()
             self._replicas.logs.has_deleted = trio.Event()
             try:
-                # Ten thousand logs take long, and a stop does not wait for them.
+                # Removing ten thousand logs is slow, and shutdown must not wait for it.
                 await self._threads.run(self._log_dirs.purge, lambda: self._threads.pause(0))
             except OSError as error:
-                logger.error("deleted logs cannot be taken off the disk: %s", error)
+                logger.error(
+                    "Failed to remove deleted logs from disk, retrying in %.0f s: %s", PURGE_AGAIN_S, error
+                )
                 with trio.move_on_after(PURGE_AGAIN_S):
                     await self._replicas.logs.has_deleted.wait()
                 self._replicas.logs.has_deleted.set()
 
-    async def _renew_settings(self) -> None:
+    async def _update_settings(self) -> None:
         while True:
             await self._replicas.settings.has_outdated.wait()
             self._replicas.settings.has_outdated = trio.Event()
@@ -154,18 +157,20 @@ class Upkeep:
                 await trio.lowlevel.checkpoint()
 
     async def _retry_failed(self) -> None:
-        """Logs that could not be opened are tried again: soon at first, then ever less often, since it may take long."""
+        """Try to reopen offline logs, with exponential backoff because an attempt can be slow."""
         pause_ms = FIRST_RETRY_MS
         while True:
             await pause(pause_ms)
             pause_ms = FIRST_RETRY_MS if self._replicas.retry_failed() else min(2 * pause_ms, LAST_RETRY_MS)
 
-    async def _delete_old(self) -> None:
+    async def _run_retention(self) -> None:
         if self._log_dirs.awaits_recovery:
-            await self._wake_all()  # or a clean stop could not vouch for those that nobody asks for
+            await (
+                self._open_all_deferred()
+            )  # otherwise unused logs would prevent the next shutdown from being clean
         await trio.sleep(self._config().integer("log.initial.task.delay.ms") / 1000)
-        await self._wake_all()
-        from pykbroker.server.upkeep.retention import Retention  # nothing that a start should pay for
+        await self._open_all_deferred()
+        from pykbroker.server.upkeep.retention import Retention  # imported late to keep startup fast
         from pykbroker.server.upkeep.retention_clock import RetentionClock
 
         await Retention(
@@ -177,15 +182,15 @@ class Upkeep:
             RetentionClock(self._clock, self._server_time, self._jumps),
         ).run()
 
-    async def _wake_all(self) -> None:
+    async def _open_all_deferred(self) -> None:
         while self._replicas.wake_next():
             await trio.lowlevel.checkpoint()
 
-    async def _compact(self) -> None:
+    async def _run_cleaner(self) -> None:
         if not self._config().boolean("log.cleaner.enable"):
             return
         await pause(self._config().integer("log.cleaner.backoff.ms"))
-        from pykbroker.server.upkeep.compactor import Compactor  # nothing that a start should pay for
+        from pykbroker.server.upkeep.compactor import Compactor  # imported late to keep startup fast
 
         await Compactor(
             self._log_dirs,

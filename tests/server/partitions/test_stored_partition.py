@@ -106,7 +106,7 @@ async def test_failed_fsync_fails_the_waiters_and_stops_the_log(broker: DataPath
     with pytest.raises(OSError, match="Input/output"):
         await partition.wait_high_watermark(1)
     broker.files.fsync_fails = False
-    with pytest.raises(OSError, match="the disk failed earlier"):
+    with pytest.raises(OSError, match="an earlier disk error"):
         append(partition)
     assert not broker.replicas.close(), "not marked as left cleanly"
     broker.start()

@@ -82,9 +82,7 @@ async def until(condition: Any) -> None:
             await trio.sleep(0.01)
 
 
-async def test_dirty_logs_are_compacted_and_their_old_files_go_later(
-    broker: DataPath, tmp_path: Path
-) -> None:
+async def test_dirty_logs_are_compacted_and_old_files_deleted_later(broker: DataPath, tmp_path: Path) -> None:
     broker.have(topic("t", config={**COMPACT, "file.delete.delay.ms": "400"}), topic("u"))
     table = fill(broker.partition("t"))
     put(broker.partition("u"), "k", "v")
@@ -111,7 +109,7 @@ async def test_dirty_logs_are_compacted_and_their_old_files_go_later(
         assert broker.partition("t").log.size_bytes < before / 2
 
 
-async def test_coordinators_have_little_to_read_when_they_start(
+async def test_large_active_segment_of_internal_topic_is_rolled(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Their newest segment is compacted long before it is full, and nobody else's."""
@@ -131,7 +129,7 @@ async def test_coordinators_have_little_to_read_when_they_start(
     assert len(records_of(other)) == 40 * len(table)
 
 
-async def test_a_bug_in_a_pass_costs_that_logs_compaction(
+async def test_bug_in_a_pass_marks_only_that_log_uncleanable(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Such as a rate of 0, which no broker takes from a person, and which nobody counted on here."""
@@ -140,13 +138,13 @@ async def test_a_bug_in_a_pass_costs_that_logs_compaction(
     table = fill(broker.partition("t"), 100)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cleaner_of(broker).run)
-        await until(lambda: "t-0 is not compacted any more, because of a bug" in caplog.text)
+        await until(lambda: "Marking t-0 as uncleanable because of a bug" in caplog.text)
         nursery.cancel_scope.cancel()
     assert table_of(broker.partition("t")) == table
     broker.log_dirs.abandon()
 
 
-def test_the_upkeep_of_a_broker_compacts(broker: DataPath) -> None:
+def test_upkeep_runs_the_cleaner(broker: DataPath) -> None:
     """Unless log.cleaner.enable says otherwise."""
 
     async def run() -> None:
@@ -167,7 +165,7 @@ def test_the_upkeep_of_a_broker_compacts(broker: DataPath) -> None:
         assert table_of(broker.partition("t")) == table
 
 
-async def test_a_damaged_log_is_left_alone_and_others_are_not(
+async def test_corrupt_log_is_uncleanable_and_others_are_compacted(
     broker: DataPath, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.have(topic("t", config=COMPACT), topic("u", config=COMPACT))
@@ -180,14 +178,14 @@ async def test_a_damaged_log_is_left_alone_and_others_are_not(
     cleaner = cleaner_of(broker)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cleaner.run)
-        await until(lambda: cleaner.passes and "t-0 is not compacted any more" in caplog.text)
+        await until(lambda: cleaner.passes and "Marking t-0 as uncleanable" in caplog.text)
         nursery.cancel_scope.cancel()
     assert damaged.read_bytes() == data
     assert broker.partition("u").log.size_bytes < broker.partition("t").log.size_bytes / 2
     assert not names(tmp_path / "log0/t-0", ".cleaned")
 
 
-async def test_a_full_disk_is_tried_again(
+async def test_pass_is_retried_after_full_disk(
     broker: DataPath, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.have(topic("t", config=COMPACT))
@@ -197,10 +195,10 @@ async def test_a_full_disk_is_tried_again(
     async with trio.open_nursery() as nursery:
         broker.files.full = True
         nursery.start_soon(cleaner.run)
-        await until(lambda: "t-0 cannot be compacted now" in caplog.text)
+        await until(lambda: "Failed to compact t-0" in caplog.text)
         await until(lambda: cleaner._busy)  # again
         await until(lambda: not cleaner._busy)
-        assert caplog.text.count("cannot be compacted") == 1
+        assert caplog.text.count("Failed to compact") == 1
         assert not names(tmp_path / "log0/t-0", ".cleaned")
         assert table_of(broker.partition("t")) == table
         broker.files.full = False
@@ -211,7 +209,7 @@ async def test_a_full_disk_is_tried_again(
 
 
 @pytest.mark.parametrize("ends", ["stop", "delete"])
-async def test_a_pass_ends_when_it_is_not_wanted(broker: DataPath, tmp_path: Path, ends: str) -> None:
+async def test_pass_is_aborted_when_no_longer_needed(broker: DataPath, tmp_path: Path, ends: str) -> None:
     """Held back by log.cleaner.io.max.bytes.per.second it would take hours."""
     config = {"log.cleaner.io.max.bytes.per.second": "10.0", "log.cleaner.backoff.ms": "1000"}
     broker.config = BrokerConfig(config)
@@ -232,7 +230,7 @@ async def test_a_pass_ends_when_it_is_not_wanted(broker: DataPath, tmp_path: Pat
         assert not names(tmp_path / "log0/t-0", ".cleaned")
 
 
-async def test_as_many_logs_at_once_as_there_are_threads(broker: DataPath) -> None:
+async def test_concurrent_passes_are_limited_by_cleaner_threads(broker: DataPath) -> None:
     config = {"log.cleaner.io.max.bytes.per.second": "10.0", "log.cleaner.threads": "2"}
     broker.config = BrokerConfig(config)
     broker.have(topic("t", 3, config={**COMPACT, "segment.bytes": "100000"}))
@@ -247,9 +245,7 @@ async def test_as_many_logs_at_once_as_there_are_threads(broker: DataPath) -> No
         nursery.cancel_scope.cancel()
 
 
-async def test_many_logs_that_are_due_are_looked_at_once_for_all(
-    broker: DataPath, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_one_scan_serves_all_due_logs(broker: DataPath, monkeypatch: pytest.MonkeyPatch) -> None:
     """And not all of them before each pass."""
     count, looks = 12, 0
 
@@ -271,7 +267,7 @@ async def test_many_logs_that_are_due_are_looked_at_once_for_all(
     assert looks <= 3 * count
 
 
-async def test_appends_and_reads_go_on_during_passes(broker: DataPath) -> None:
+async def test_appends_and_reads_continue_during_passes(broker: DataPath) -> None:
     broker.have(topic("t", config={**COMPACT, "file.delete.delay.ms": "0"}))
     partition = broker.partition("t")
     table = fill(partition)
@@ -292,7 +288,7 @@ async def test_appends_and_reads_go_on_during_passes(broker: DataPath) -> None:
     assert table_of(broker.partition("t")) == table
 
 
-async def test_a_pass_whose_segments_are_deleted_ends_and_the_next_one_does_it(
+async def test_pass_is_aborted_and_retried_when_its_segments_are_deleted(
     broker: DataPath, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broker.have(topic("t", config={**COMPACT, "cleanup.policy": "compact,delete"}))
@@ -311,6 +307,6 @@ async def test_a_pass_whose_segments_are_deleted_ends_and_the_next_one_does_it(
         nursery.start_soon(cleaner.run)
         await until(lambda: cleaner.passes)
         nursery.cancel_scope.cancel()
-    assert "not compacted any more" not in caplog.text
+    assert "as uncleanable" not in caplog.text
     assert partition.log_start_offset == second
     assert table_of(partition) == table

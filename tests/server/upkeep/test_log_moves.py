@@ -55,7 +55,7 @@ def elsewhere(broker: DataPath) -> str:
     return next(each.path for each in broker.log_dirs.dirs if each.path != here)
 
 
-async def test_a_log_moves_while_it_is_written_to_cut_and_read(
+async def test_log_moves_during_appends_truncations_and_reads(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(move_copy, "PIECE", 1000)
@@ -90,7 +90,7 @@ async def test_a_log_moves_while_it_is_written_to_cut_and_read(
         assert places(broker) == [there]
 
 
-async def test_large_batches_are_copied_beside_the_others(
+async def test_large_batches_are_copied_in_a_worker_thread(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(move_copy, "PIECE", 500)
@@ -108,7 +108,7 @@ async def test_large_batches_are_copied_beside_the_others(
     assert [segment.base_offset for segment in broker.partition().log.segments] == [0, 1, 3]
 
 
-async def test_who_waits_for_replicas_is_not_told_of_another_leader_by_a_move(broker: DataPath) -> None:
+async def test_move_does_not_fail_produce_waiting_for_replication(broker: DataPath) -> None:
     """He would send the record once more."""
     broker.change("t", replicas=(0, 1), isr=(0, 1), partition_epoch=1)
     append(broker, b"a")
@@ -126,7 +126,7 @@ async def test_who_waits_for_replicas_is_not_told_of_another_leader_by_a_move(br
         moving.cancel_scope.cancel()
 
 
-async def test_a_log_that_starts_within_a_batch_moves(broker: DataPath) -> None:
+async def test_log_that_starts_within_a_batch_moves(broker: DataPath) -> None:
     append(broker, b"0", b"1", b"2")
     append(broker, b"3")
     partition, there = broker.partition(), elsewhere(broker)
@@ -143,7 +143,7 @@ async def test_a_log_that_starts_within_a_batch_moves(broker: DataPath) -> None:
         broker.restart()
 
 
-async def test_producers_move_along(broker: DataPath) -> None:
+async def test_move_keeps_producer_state(broker: DataPath) -> None:
     assert append(broker, b"a", producer_id=7, producer_epoch=0, base_sequence=0) == 0
     there = elsewhere(broker)
     broker.upkeep.moves.order("t", 0, there)
@@ -155,7 +155,7 @@ async def test_producers_move_along(broker: DataPath) -> None:
     assert append(broker, b"b", producer_id=7, producer_epoch=0, base_sequence=1) == 1
 
 
-async def test_no_log_moves_to_a_directory_that_is_away(broker: DataPath) -> None:
+async def test_move_to_missing_directory_is_rejected(broker: DataPath) -> None:
     """It would go to the place where a disk was mounted, and be hidden later."""
     append(broker, b"a")
     there = elsewhere(broker)
@@ -171,7 +171,7 @@ async def test_no_log_moves_to_a_directory_that_is_away(broker: DataPath) -> Non
 
 
 @pytest.mark.parametrize("crash", [False, True])
-async def test_the_next_start_goes_on_with_a_move(broker: DataPath, crash: bool) -> None:
+async def test_interrupted_move_resumes_at_next_startup(broker: DataPath, crash: bool) -> None:
     append(broker, b"a")
     there = elsewhere(broker)
     to = next(each for each in broker.log_dirs.dirs if each.path == there)
@@ -191,7 +191,7 @@ async def test_the_next_start_goes_on_with_a_move(broker: DataPath, crash: bool)
         assert names == (["t-0"] if directory.path == there else [])
 
 
-def test_what_is_refused(broker: DataPath) -> None:
+def test_invalid_move_requests_are_rejected(broker: DataPath) -> None:
     def code(name: str, index: int, path: str) -> ErrorCode | None:
         try:
             broker.upkeep.moves.order(name, index, path)
@@ -224,7 +224,7 @@ def refuse_the_name(broker: DataPath, patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("stops", [False, True])
-async def test_a_log_whose_copies_both_cannot_get_its_name_loses_nothing(
+async def test_failed_switch_and_rollback_lose_no_records(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock, stops: bool
 ) -> None:
     broker = DataPath(tmp_path, dirs=2, threads=InlineThreads())
@@ -235,7 +235,7 @@ async def test_a_log_whose_copies_both_cannot_get_its_name_loses_nothing(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(broker.upkeep.moves.run)
         await trio.sleep(10)
-        with pytest.raises(OSError, match="cannot get its name back"):
+        with pytest.raises(OSError, match="cannot restore the log's name"):
             append(broker, b"b")
         if not stops:
             monkeypatch.undo()

@@ -53,7 +53,7 @@ def aside(tmp_path: Path, name: str = "t-0") -> set[str]:
     return {path.name for path in (tmp_path / "log0" / name).iterdir() if path.name.endswith(".log.deleted")}
 
 
-async def test_logs_are_looked_at_after_the_first_delay_and_then_every_interval(
+async def test_retention_runs_after_initial_delay_and_then_every_interval(
     broker: DataPath, autojump_clock: Any
 ) -> None:
     broker.have(small(retention_bytes="700"))
@@ -73,7 +73,7 @@ async def test_logs_are_looked_at_after_the_first_delay_and_then_every_interval(
     await with_upkeep(broker, body)
 
 
-async def test_changed_settings_act_at_the_next_look(tmp_path: Path, autojump_clock: Any) -> None:
+async def test_changed_settings_apply_at_the_next_check(tmp_path: Path, autojump_clock: Any) -> None:
     broker = DataPath(tmp_path, settings=SETTINGS, threads=InlineThreads())
     broker.have(small(), small("u"))
     fill(broker, timestamp=NOW_MS - DAY_MS)
@@ -92,9 +92,7 @@ async def test_changed_settings_act_at_the_next_look(tmp_path: Path, autojump_cl
     await with_upkeep(broker, body)
 
 
-async def test_fresh_records_that_state_no_time_are_not_taken_for_old_ones(
-    tmp_path: Path, autojump_clock: Any
-) -> None:
+async def test_recent_records_without_timestamps_are_kept(tmp_path: Path, autojump_clock: Any) -> None:
     """The files are of now, whatever the records say."""
     broker = DataPath(tmp_path, settings=SETTINGS, threads=InlineThreads())
     now_ms = broker.clock.time_ms = broker.files.modified_ms(str(tmp_path))  # by the clock of the files
@@ -114,7 +112,7 @@ async def test_fresh_records_that_state_no_time_are_not_taken_for_old_ones(
     await with_upkeep(broker, body)
 
 
-async def test_files_leave_the_disk_after_their_delay(
+async def test_files_are_removed_after_file_delete_delay(
     broker: DataPath, tmp_path: Path, autojump_clock: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broker.have(small(retention_bytes="700", file_delete_delay_ms="1000"))
@@ -140,7 +138,7 @@ async def test_files_leave_the_disk_after_their_delay(
     await with_upkeep(broker, body)
 
 
-async def test_what_a_stop_left_on_the_disk_the_next_start_removes(
+async def test_startup_removes_leftover_deleted_files(
     broker: DataPath, tmp_path: Path, autojump_clock: Any
 ) -> None:
     broker.have(small(retention_bytes="0"))
@@ -158,7 +156,7 @@ async def test_what_a_stop_left_on_the_disk_the_next_start_removes(
     assert (partition.log_start_offset, partition.high_watermark, partition.log_end_offset) == (3, 3, 3)
 
 
-async def test_what_goes_is_told_with_its_reason(
+async def test_deletion_is_logged_with_its_reason(
     broker: DataPath, autojump_clock: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -169,13 +167,13 @@ async def test_what_goes_is_told_with_its_reason(
         await trio.sleep(5.1)
 
     await with_upkeep(broker, body)
-    told = [record.getMessage() for record in caplog.records if "deleting" in record.getMessage()]
+    told = [record.getMessage() for record in caplog.records if "Deleting" in record.getMessage()]
     assert told == [
-        "t-0: deleting segments 0 due to log retention size 700 breach; the log starts at offset 1"
+        "Deleting segments 0 of t-0 due to log retention size 700 breach; the log start offset is now 1"
     ]
 
 
-async def test_a_disk_that_fails_is_told_and_tried_again(
+async def test_disk_error_is_logged_and_retried(
     broker: DataPath, autojump_clock: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     broker.have(small(retention_bytes="0"), small("u", retention_bytes="0"))
@@ -184,7 +182,7 @@ async def test_a_disk_that_fails_is_told_and_tried_again(
     async def body() -> None:
         broker.files.full = True  # a new active segment cannot be made
         await trio.sleep(5.1)
-        assert "old segments of t-0 cannot be deleted" in caplog.text
+        assert "Failed to delete expired segments of t-0" in caplog.text
         broker.files.full = False
         fill(broker, "u", 1)
         await trio.sleep(2)
@@ -193,7 +191,7 @@ async def test_a_disk_that_fails_is_told_and_tried_again(
     await with_upkeep(broker, body)
 
 
-async def test_a_waiting_fetch_learns_that_its_offset_is_gone(broker: DataPath, autojump_clock: Any) -> None:
+async def test_waiting_fetch_fails_when_its_offset_is_deleted(broker: DataPath, autojump_clock: Any) -> None:
     broker.have(small(retention_bytes="700"))
     fill(broker)
     asked = FetchRequest(

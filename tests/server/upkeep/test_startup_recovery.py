@@ -53,7 +53,9 @@ def scanned(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return found
 
 
-async def test_large_logs_rest_recovered(broker: DataPath, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_large_logs_are_recovered_and_stay_deferred(
+    broker: DataPath, monkeypatch: pytest.MonkeyPatch
+) -> None:
     sizes = scanned(monkeypatch)
     await recovering(broker).run()
     assert [size > 300_000 for size in sizes] == [True] * 4
@@ -65,7 +67,7 @@ async def test_large_logs_rest_recovered(broker: DataPath, monkeypatch: pytest.M
     assert len(sizes) == 5
 
 
-async def test_a_start_that_was_interrupted_goes_on(
+async def test_interrupted_startup_resumes_recovery(
     broker: DataPath, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By a stop in the third log: two of four are done, and stay so."""
@@ -95,7 +97,7 @@ async def test_a_start_that_was_interrupted_goes_on(
     assert not sizes, "only u was not looked at, and is still to be recovered"
 
 
-async def test_records_that_came_after_a_recovery_are_recovered_too(broker: DataPath) -> None:
+async def test_records_appended_after_a_recovery_are_recovered_too(broker: DataPath) -> None:
     await recovering(broker).run()
     broker.log_dirs.checkpoint()
     partition = broker.partition("t", 2)
@@ -105,7 +107,7 @@ async def test_records_that_came_after_a_recovery_are_recovered_too(broker: Data
     assert broker.partition("t", 2).log_end_offset == 4
 
 
-async def test_a_topic_made_anew_was_not_recovered(broker: DataPath, tmp_path: Path) -> None:
+async def test_recreated_topic_does_not_count_as_recovered(broker: DataPath, tmp_path: Path) -> None:
     await recovering(broker).run()
     broker.log_dirs.checkpoint()
     broker.drop("t")
@@ -117,7 +119,7 @@ async def test_a_topic_made_anew_was_not_recovered(broker: DataPath, tmp_path: P
             assert [line for line in lines if line.startswith("t ") and not line.endswith(" 0")] == []
 
 
-async def test_a_long_recovery_says_how_far_it_is(
+async def test_long_recovery_logs_its_progress(
     broker: DataPath, caplog: pytest.LogCaptureFixture, autojump_clock: Any
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -127,4 +129,4 @@ async def test_a_long_recovery_says_how_far_it_is(
             super().pause(PROGRESS_S)
 
     await recovering(broker, Slow()).run()
-    assert "recovering logs after a crash: 0 of 4, " in caplog.text
+    assert "Recovering logs after an unclean shutdown: 0 of 4 logs, " in caplog.text

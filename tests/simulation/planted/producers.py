@@ -24,8 +24,8 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/log.py",
-                ("        for position, header in found:\n            self.producers.replay("),
-                ("        for position, header in found[-1:]:\n            self.producers.replay("),
+                ("        for position, header in batches:\n            self.producers.replay("),
+                ("        for position, header in batches[-1:]:\n            self.producers.replay("),
             ),
         ),
     ),

@@ -38,9 +38,7 @@ async def test_a_missing_directory_takes_no_records_until_it_is_back(
     disk.rename(PLACE, ELSEWHERE)
     await trio.sleep(NOTICED_S)
     assert await written(cluster, 0, b"lost") is ErrorCode.KAFKA_STORAGE_ERROR
-    assert (
-        caplog.text.count("/data/log was deleted, moved or unmounted: its 1 logs take no more records") == 1
-    )
+    assert caplog.text.count("/data/log was deleted, moved or unmounted: its 1 logs reject appends") == 1
     disk.rename(ELSEWHERE, PLACE)
     await trio.sleep(NOTICED_S)
     assert await written(cluster, 0, b"two") is ErrorCode.NONE
