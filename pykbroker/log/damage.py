@@ -47,8 +47,10 @@ class Damage:
                 copy_to.close()
         except OSError as error:
             self._pool.files.unlink(path)
-            path = f"not written ({error.strerror})"
-        self._add(path, end - segment.size)
+            name = f"not written ({error.strerror})"
+        else:
+            name = path.rpartition("/")[2]
+        self._add(name, end - segment.size)
 
     def keep_segment(self, segment: Segment) -> None:
         """Move an entire segment into quarantine."""
@@ -59,11 +61,11 @@ class Damage:
                 self.next_offset = max(self.next_offset, segment.base_offset)
             path = self._free_path(offset_name(segment.base_offset))
             self._pool.files.rename(segment.handle.path, path)
-            self._add(path, segment.size)
+            self._add(path.rpartition("/")[2], segment.size)
         segment.delete()
 
-    def _add(self, path: str, size: int) -> None:
-        self._kept.append(path.rpartition("/")[2])
+    def _add(self, name: str, size: int) -> None:
+        self._kept.append(name)
         self.bytes += size
 
     def _free_path(self, name: str) -> str:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from pykbroker.log.log import Log
+from pykbroker.testing.disk import MemoryFile
 from tests.batches import first_offsets
 from tests.log.test_recovery import BATCHES, data_of, fill
 
@@ -145,6 +148,19 @@ def test_log_opens_when_quarantine_fails_on_full_disk(
     assert open_log(disk).log_end_offset == 21
     assert kept(disk) == {}
     assert "not written (No space left on device)" in lines(caplog)[0]
+
+
+def test_failed_quarantine_reports_the_whole_error(
+    disk: Any, open_log: Callable[..., Log], caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log = open_log(disk)
+    fill(log)
+    log.abandon()
+    data_of(disk)[-1] ^= 1
+    error = OSError(errno.EIO, "Input/output error")
+    monkeypatch.setattr(MemoryFile, "pwritev", Mock(side_effect=error))
+    assert open_log(disk).log_end_offset == 21
+    assert lines(caplog)[0].endswith("Quarantine files: not written (Input/output error)")
 
 
 def test_start_offset_after_log_end_quarantines_the_records(
