@@ -1,4 +1,4 @@
-"""The settings of the ACL authorizer (see config/tables/plug_ins.py)."""
+"""The settings of the ACL authorizer (see config/tables/plugins.py)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class AuthorizerSettings(NamedTuple):
 
 
 def authorizer_of(config: BrokerConfig) -> AuthorizerSettings | None:
-    """Return the authorizer's settings, or None if no authorizer is configured. Raises: ConfigError."""
+    """Return the authorizer's settings, or None if no authorizer is configured. Raise ConfigError if they are invalid."""
     text = config.raw(ALLOW_EVERYONE) or "false"
     try:
         is_open = bool(parse("boolean", text))

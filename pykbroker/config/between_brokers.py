@@ -1,7 +1,7 @@
-"""How brokers talk to each other: by which listener, and by which security protocol.
+"""Selection of the inter-broker listener and its security protocol.
 
-Kafka wants one of inter.broker.listener.name and security.inter.broker.protocol, and a listener that goes with it. Here a
-broker whose settings say nothing of it also starts without a PLAINTEXT listener, and then uses the first that it has.
+Kafka requires a listener that matches inter.broker.listener.name or security.inter.broker.protocol. If neither is set
+and there is no PLAINTEXT listener, pykbroker uses the first listener instead of failing.
 """
 
 from __future__ import annotations
@@ -19,29 +19,30 @@ PLAINTEXT = "PLAINTEXT"
 
 
 class BetweenBrokers(NamedTuple):
-    """listener: the name of that of the other brokers; where one has none of this name, any with the same protocol does."""
+    """The inter-broker listener. A broker without a listener of this name is reached on any with the same protocol."""
 
     listener: str
     protocol: str
 
 
 def between_brokers(config: BrokerConfig) -> BetweenBrokers:
-    """Raises: ConfigError."""
+    """Return the inter-broker listener, or raise ConfigError if the settings contradict each other."""
     listeners = listeners_of(config)
     protocols = {each.name: each.protocol for each in listeners}
     name, protocol = (config.text(NAME) or "").upper(), config.text(PROTOCOL) or PLAINTEXT
     if name:
         if config.is_set(PROTOCOL) and protocols.get(name, protocol) != protocol:
-            fix = f"listener {name} has {protocols[name]}, and {NAME} names it; give only one of the two settings"
+            fix = f"{NAME} names listener {name}, which uses {protocols[name]}; give only one of the two settings"
             raise ConfigError(PROTOCOL, protocol, fix)
         return BetweenBrokers(name, protocols.get(name, protocol))
-    is_asked = config.is_set(PROTOCOL)
-    if is_asked and protocols.get(protocol) == protocol:  # as Kafka, which knows only this name for it
+    is_explicit = config.is_set(PROTOCOL)
+    # Kafka looks only for a listener that is named after the protocol.
+    if is_explicit and protocols.get(protocol) == protocol:
         return BetweenBrokers(protocol, protocol)
-    fitting = [each for each in listeners if each.protocol == protocol]
-    if is_asked and listeners and not fitting:
-        raise ConfigError(PROTOCOL, protocol, f"no listener has it; add {protocol}://HOST:PORT to listeners")
-    first = next(iter(fitting or listeners), None)
+    matching = [each for each in listeners if each.protocol == protocol]
+    if is_explicit and listeners and not matching:
+        raise ConfigError(PROTOCOL, protocol, f"no listener uses it; add {protocol}://HOST:PORT to listeners")
+    first = next(iter(matching or listeners), None)
     return (
         BetweenBrokers(PLAINTEXT, protocol) if first is None else BetweenBrokers(first.name, first.protocol)
     )

@@ -1,12 +1,12 @@
-"""The settings of this broker: the table, and `BrokerConfig`, the values in force.
+"""The table of broker settings, and `BrokerConfig`, their effective values. Kafka counterpart: KafkaConfig.
 
-A value comes from, in this order: a dynamic value of this broker, a dynamic value of all brokers, what was given at
-start (file, environment, command line; loading has put them together), the default. A `BrokerConfig` is immutable: a
-dynamic change makes a new one, which is swapped in whole, so that a request never sees half a change. Values are
-parsed once, at first use: reading one is a dict lookup.
+In order of precedence, a value comes from this broker's dynamic config, the cluster-wide dynamic config, the static
+config (which loading.py merges from the file, the environment and the command line), or the default. A `BrokerConfig`
+is immutable. A dynamic change creates a new one, so a request never sees half of a change. Each value is parsed at
+first use, and after that a read is one dict lookup.
 
-Some settings say the same in several units: log.retention.ms comes before .minutes, and that before .hours. The topic
-settings derived from them resolve that (`config.topic`); here each name keeps its own value.
+Some settings exist in several units: log.retention.ms overrides .minutes, which overrides .hours. Here each name keeps
+its own value, and `config.topic` applies that precedence.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LISTENER_PREFIX = "listener.name."
 BROKER = Table(network.ROWS, log.ROWS, groups.ROWS, cluster.ROWS, authorization.ROWS, sasl.ROWS, tls.ROWS)
 """Every broker setting of Kafka 3.9.2 and 4.4.0."""
 PLUG_INS = Table(plug_ins.ROWS)
-"""What Kafka's own plug-in classes read beside them."""
+"""The additional settings that Kafka's built-in plugins read."""
 
 FAMILIES = (
     ("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
@@ -38,21 +38,24 @@ FAMILIES = (
     ("log.roll.jitter.ms", "log.roll.jitter.hours"),
     ("log.flush.interval.ms", "log.flush.scheduler.interval.ms"),
 )
-"""Settings that say the same in several units; the first that is set acts (Kafka: brokerConfigSynonyms)."""
+"""Groups of synonyms, of which the first with a value applies (Kafka's brokerConfigSynonyms)."""
 
 UNIT_MS = {"minutes": 60_000, "hours": 3_600_000}
 
-_NOTHING: Mapping[str, str] = {}
+_EMPTY: Mapping[str, str] = {}
 
 
 class BrokerConfig(TypedValues):
-    """The settings in force, by Kafka's names.
+    """A broker's effective settings.
 
-    given: what was given at start, name -> text, checked. default_dynamic and broker_dynamic: what AlterConfigs set
-    for all brokers and for this one. Unknown names may stand in all three; they are described, and otherwise unused.
+    Unknown names can appear in all three layers. They are described, and otherwise unused. The constructor raises
+    ConfigError for a release that cannot be emulated.
 
-    `release` is the Kafka release that pykbroker.emulate names, or None, and `behavior` is what follows from it. The
-    constructor raises ConfigError for a release that cannot be emulated.
+    Attributes:
+        given: The validated static settings, as text.
+        default_dynamic, broker_dynamic: What AlterConfigs has set for all brokers and for this one.
+        release: The Kafka release that pykbroker.emulate names, or None.
+        behavior: The responses that follow from `release`.
     """
 
     __slots__ = (
@@ -68,9 +71,9 @@ class BrokerConfig(TypedValues):
 
     def __init__(
         self,
-        given: Mapping[str, str] = _NOTHING,
-        default_dynamic: Mapping[str, str] = _NOTHING,
-        broker_dynamic: Mapping[str, str] = _NOTHING,
+        given: Mapping[str, str] = _EMPTY,
+        default_dynamic: Mapping[str, str] = _EMPTY,
+        broker_dynamic: Mapping[str, str] = _EMPTY,
     ) -> None:
         self.given: Mapping[str, str] = dict(given)
         self.default_dynamic: Mapping[str, str] = dict(default_dynamic)
@@ -78,11 +81,11 @@ class BrokerConfig(TypedValues):
         self._values: dict[str, Value] = {}
         self._rows: dict[str, Described] = {}
         self.topic_rows: dict[str, Described] = {}
-        """What `describe_topic` has told of topic settings that the topic leaves to the broker."""
+        """The cache of `describe_topic` for settings that a topic does not override."""
         self.release: Release | None = None
         self.behavior = NATIVE
         if given.get("pykbroker.emulate", "").strip():
-            from pykbroker.config.emulation import emulated_release  # keeps it out of a normal startup
+            from pykbroker.config.emulation import emulated_release  # Not needed in a normal startup.
 
             self.release = emulated_release(given)
             self.behavior = self.release.behavior
@@ -90,23 +93,23 @@ class BrokerConfig(TypedValues):
     # --- values ------------------------------------------------------------------------------------------------
 
     def is_set(self, name: str) -> bool:
-        """Someone gave it a value: it does not stand at its default."""
+        """Return whether the setting was given explicitly, even if with its default value."""
         return self.source(name) is not Source.DEFAULT
 
     def value(self, name: str) -> str | None:
-        """The value as DescribeConfigs prints it, secrets included; None when there is none."""
+        """Return the value as DescribeConfigs formats it, but without hiding secrets, or None if there is none."""
         return render(self.parsed(name))
 
     def source(self, name: str) -> Source:
         return self._find(name)[1]
 
     def integer_or_none(self, name: str) -> int | None:
-        """An integer setting that may have no value, such as log.flush.interval.ms."""
+        """Return an integer setting that may have no value, such as log.flush.interval.ms."""
         return None if self.parsed(name) is None else self.integer(name)
 
     def family_ms(self, name: str) -> int | None:
-        """Milliseconds of the first of a family that has a value: log.retention.hours for "log.retention.ms"."""
-        for member in _family(name):
+        """Return a duration in milliseconds from the first of its synonyms that has a value, such as log.retention.hours."""
+        for member in _synonym_group(name):
             value = self.parsed(member)
             if value is not None:
                 assert isinstance(value, int)
@@ -114,7 +117,7 @@ class BrokerConfig(TypedValues):
         return None
 
     def parsed(self, name: str) -> Value:
-        """The value in force, of whatever type; None when there is none. Raises: KeyError for an unknown name."""
+        """Return the effective value, or None if there is none. Raise KeyError for an unknown name."""
         try:
             return self._values[name]
         except KeyError:
@@ -124,11 +127,11 @@ class BrokerConfig(TypedValues):
             return value
 
     def raw(self, name: str) -> str | None:
-        """The text that was given under exactly this name, known or not; None: nobody gave it."""
+        """Return the text that was given under exactly this name, known or not, or None if it was not given."""
         return next((values[name] for values, _ in self._sources() if name in values), None)
 
     def _find(self, name: str) -> tuple[str | None, Source]:
-        """The text in force and where it comes from. Raises: KeyError for a name that nobody knows."""
+        """Return the effective text and its source. Raise KeyError for an unknown name."""
         for values, source in self._sources():
             if name in values:
                 return values[name], source
@@ -149,7 +152,7 @@ class BrokerConfig(TypedValues):
     def with_dynamic(
         self, broker: Mapping[str, str] | None = None, default: Mapping[str, str] | None = None
     ) -> BrokerConfig:
-        """The same settings with other dynamic values, which are right (`config.dynamic`); None leaves a layer as it is."""
+        """Return a copy with other dynamic values, already validated by `config.dynamic`. None keeps a layer as it is."""
         return BrokerConfig(
             self.given,
             self.default_dynamic if default is None else default,
@@ -159,21 +162,23 @@ class BrokerConfig(TypedValues):
     # --- description -------------------------------------------------------------------------------------------
 
     def describe(self, names: Iterable[str] | None = None) -> list[Described]:
-        """DescribeConfigs of this broker: every known setting, and the unknown ones that were given.
+        """Return the DescribeConfigs entries of all known settings and of the unknown ones that were given.
 
-        names: None or empty for all; names that nobody knows are left out.
+        If `names` is not empty, return only the entries with those names.
         """
-        wanted = set(names or ())
-        return [self._describe(name) for name in self._described_names() if not wanted or name in wanted]
+        requested = set(names or ())
+        return [
+            self._describe(name) for name in self._described_names() if not requested or name in requested
+        ]
 
     def describe_default(self, names: Iterable[str] | None = None) -> list[Described]:
-        """DescribeConfigs of the resource with the empty name: only what is set for all brokers."""
-        wanted = set(names or ())
-        only_default = BrokerConfig(_NOTHING, self.default_dynamic)
+        """Return the entries of the broker resource with the empty name: the cluster-wide dynamic settings."""
+        requested = set(names or ())
+        only_default = BrokerConfig(_EMPTY, self.default_dynamic)
         rows = [
             only_default._describe(name)
             for name in sorted(self.default_dynamic)
-            if not wanted or name in wanted
+            if not requested or name in requested
         ]
         return [
             row._replace(synonyms=tuple(s for s in row.synonyms if s.source is Source.DYNAMIC_DEFAULT_BROKER))
@@ -188,13 +193,13 @@ class BrokerConfig(TypedValues):
         yield from sorted(name for name in given if name not in BROKER)
 
     def _describe(self, name: str) -> Described:
-        """One row, made once: all of them together take milliseconds."""
+        """Return a cached entry. Building all entries takes milliseconds."""
         row = self._rows.get(name)
         if row is None:
-            row = self._rows[name] = self._make_row(name)
+            row = self._rows[name] = self._build_entry(name)
         return row
 
-    def _make_row(self, name: str) -> Described:
+    def _build_entry(self, name: str) -> Described:
         setting = BROKER.get(name)
         if setting is None:
             return self._describe_unknown(name)
@@ -210,39 +215,45 @@ class BrokerConfig(TypedValues):
         )
 
     def _describe_unknown(self, name: str) -> Described:
-        """A name that is not Kafka's may hold a secret of anyone's, so its value is not told (as Kafka does). What is a
-        listener's own has the type of the setting for all listeners, which is told behind it."""
+        """Describe a name that is not in the table.
+
+        Like Kafka, hide the value of an unknown name, which may be a secret. A listener-prefixed setting has the type
+        of its base setting, whose values follow it as synonyms.
+        """
         source, setting = self.source(name), base_setting(name)
         if setting is None or name in PLUG_INS:
             return Described(name, None, source, (Synonym(name, None, source),), True, True, 0, None)
-        value = self._told(setting, self.raw(name) or "")
+        value = self._visible_value(setting, self.raw(name) or "")
         synonyms = Synonym(name, value, source), *self.synonyms(setting.name)
         return Described(
             name, value, source, synonyms, True, setting.sensitive, setting.type_code, setting.doc
         )
 
     def synonyms(self, name: str) -> tuple[Synonym, ...]:
-        """All values that `name` has or could have, in order of precedence, defaults last. What stands before the first of
-        `name` itself is left out, also where it acts (Kafka: ConfigHelper.configSynonyms)."""
-        family = _family(name)
+        """Return the values that `name` and its synonyms have, in order of precedence with the defaults last.
+
+        Like Kafka's ConfigHelper.configSynonyms, omit everything before the first entry for `name` itself, even if that
+        is the effective value.
+        """
+        group = _synonym_group(name)
         found = [
-            Synonym(member, self._told(BROKER[member], values[member]), source)
+            Synonym(member, self._visible_value(BROKER[member], values[member]), source)
             for values, source in self._sources()
-            for member in family
+            for member in group
             if member in values
         ]
-        for member in family:
+        for member in group:
             default = self._default(member)
             if default is not None:
-                found.append(Synonym(member, self._told(BROKER[member], default), Source.DEFAULT))
+                found.append(Synonym(member, self._visible_value(BROKER[member], default), Source.DEFAULT))
         return tuple(dropwhile(lambda synonym: synonym.name != name, found))
 
-    def _told(self, setting: Setting, text: str) -> str | None:
+    def _visible_value(self, setting: Setting, text: str) -> str | None:
         return None if setting.sensitive else setting.canonical(text)
 
 
 def base_setting(name: str) -> Setting | None:
-    """The row behind a name, also behind listener.name.<listener>.[<mechanism>.]<name>."""
+    """Return the definition of a setting, also for the form listener.name.LISTENER.[MECHANISM.]NAME."""
     if name in BROKER:
         return BROKER[name]
     if name in PLUG_INS:
@@ -256,8 +267,8 @@ def base_setting(name: str) -> Setting | None:
     return None
 
 
-def _family(name: str) -> tuple[str, ...]:
-    for family in FAMILIES:
-        if name in family:
-            return family if name != "log.flush.scheduler.interval.ms" else (name,)
+def _synonym_group(name: str) -> tuple[str, ...]:
+    for group in FAMILIES:
+        if name in group:
+            return group if name != "log.flush.scheduler.interval.ms" else (name,)
     return (name,)

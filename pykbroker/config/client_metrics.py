@@ -1,6 +1,6 @@
-"""The settings of a subscription to metrics of clients (KIP-714). What they ask clients for: core/telemetry.
+"""The settings of a client metrics subscription (KIP-714), which is config resource type 16.
 
-DescribeConfigs and AlterConfigs know them as resource type 16 (Kafka: ClientMetricsConfigs).
+core/telemetry applies them. Kafka counterpart: ClientMetricsConfigs.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 CLIENT_METRICS = Table(client_metrics.ROWS)
-CLIENTS = (
+MATCH_ATTRIBUTES = (
     "client_instance_id",
     "client_id",
     "client_software_name",
@@ -23,19 +23,19 @@ CLIENTS = (
     "client_source_address",
     "client_source_port",
 )
-"""What a pattern can be about."""
+"""The client attributes that a `match` pattern can select by."""
 LONGEST_PATTERN = 1000
 
 
 def describe_client_metrics(
     overrides: Mapping[str, str], names: Iterable[str] | None = None
 ) -> list[Described]:
-    """DescribeConfigs of a subscription. names: None or empty for all; unknown ones are left out."""
+    """Return a subscription's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     return [_describe(overrides, name) for name in described_names(CLIENT_METRICS, overrides, names)]
 
 
 def _describe(overrides: Mapping[str, str], name: str) -> Described:
-    """As Kafka, without the default among the synonyms."""
+    """Describe one setting. As in Kafka, the default is not among the synonyms."""
     setting = CLIENT_METRICS[name]
     value, source = setting.default or "", Source.DEFAULT
     synonyms: tuple[Synonym, ...] = ()
@@ -46,16 +46,17 @@ def _describe(overrides: Mapping[str, str], name: str) -> Described:
 
 
 def patterns_of(match: str) -> Iterator[tuple[str, str]]:
-    """What each pattern is about, and the pattern."""
+    """Yield the attribute and the pattern of each entry of `match`."""
     for row in filter(None, map(str.strip, match.split(","))):
-        about, _, pattern = row.partition("=")
-        yield about.strip(), pattern.strip()
+        attribute, _, pattern = row.partition("=")
+        yield attribute.strip(), pattern.strip()
 
 
 def check_client_metrics(configs: Mapping[str, str]) -> None:
-    """Raises: ApiError INVALID_REQUEST for a name or a value, INVALID_CONFIG for a pattern.
+    """Validate a subscription. core/telemetry/subscriptions.py checks whether its regular expressions are supported.
 
-    Whether its expression is served, says core/telemetry/subscriptions.py.
+    Raises:
+        ApiError: INVALID_REQUEST for a bad name or value, or INVALID_CONFIG for a bad pattern.
     """
     for name, value in configs.items():
         setting = CLIENT_METRICS.get(name)
@@ -68,10 +69,13 @@ def check_client_metrics(configs: Mapping[str, str]) -> None:
                 ErrorCode.INVALID_REQUEST,
                 f"Invalid value {setting.shown(value)} for configuration {name}: {error}",
             ) from None
-    for about, pattern in patterns_of(configs.get("match", "")):
-        if about not in CLIENTS or not pattern:
+    for attribute, pattern in patterns_of(configs.get("match", "")):
+        if attribute not in MATCH_ATTRIBUTES or not pattern:
             raise invalid(
-                f"Illegal client matching pattern: {about}={pattern}; give NAME=PATTERN of {', '.join(CLIENTS)}"
+                f"Illegal client matching pattern: {attribute}={pattern}; give NAME=PATTERN, where NAME is one of"
+                f" {', '.join(MATCH_ATTRIBUTES)}"
             )
         if len(pattern) > LONGEST_PATTERN:
-            raise invalid(f"A client matching pattern may have {LONGEST_PATTERN} characters")
+            raise invalid(
+                f"A client matching pattern has {len(pattern)} characters; the limit is {LONGEST_PATTERN}"
+            )

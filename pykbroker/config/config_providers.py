@@ -1,12 +1,12 @@
-"""${PROVIDER:PATH:KEY} in a value stands for what is there: so passwords need not stand in the settings (KIP-421).
+"""Config providers (KIP-421), which keep passwords out of the settings by replacing ${PROVIDER:PATH:KEY} placeholders.
 
     config.providers=file
     config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
-    ssl.keystore.password=${file:/run/secrets/kafka.properties:keystore}        a line of a file
-    ssl.keystore.password=${directory:/run/secrets:keystore}                    a file of a folder
-    ssl.keystore.password=${env:KEYSTORE_PASSWORD}                              a variable
+    ssl.keystore.password=${file:/run/secrets/kafka.properties:keystore}        a property in a file
+    ssl.keystore.password=${directory:/run/secrets:keystore}                    a file in a directory
+    ssl.keystore.password=${env:KEYSTORE_PASSWORD}                              an environment variable
 
-Kafka's own three classes are served, each under the name that the settings give it. They look once, when the broker starts.
+Kafka's three built-in providers are supported, under any name. Placeholders are resolved once, at startup.
 """
 
 from __future__ import annotations
@@ -24,74 +24,76 @@ PROVIDERS = "config.providers"
 PACKAGE = "org.apache.kafka.common.config.provider."
 VARIABLE = re.compile(r"\$\{([^}:]*):(?:((?:[A-Za-z]:[\\/])?[^}:]*):)?([^}]*)\}")
 
-Look = Callable[[str, str], str | None]
-"""What a provider has: (path, key); None: nothing. Raises: StartError, ValueError."""
+Provider = Callable[[str, str], str | None]
+"""Return the value for a path and a key, or None if there is none. May raise StartError or ValueError."""
 
 
 def resolved(
     values: Mapping[str, str], environ: Mapping[str, str], files: FileView = HOST_FILES
 ) -> dict[str, str]:
-    """The settings with what stands elsewhere. Raises: ConfigError, StartError."""
-    looks = {name: provider_of(name, values, environ, files) for name in list_of(values.get(PROVIDERS, ""))}
+    """Return the settings with their placeholders replaced, or raise ConfigError or StartError."""
+    providers = {
+        name: build_provider(name, values, environ, files) for name in list_of(values.get(PROVIDERS, ""))
+    }
     return {
-        name: value if name.startswith(PROVIDERS) or "${" not in value else filled(name, value, looks)
+        name: value if name.startswith(PROVIDERS) or "${" not in value else substitute(name, value, providers)
         for name, value in values.items()
     }
 
 
-def provider_of(name: str, values: Mapping[str, str], environ: Mapping[str, str], files: FileView) -> Look:
-    """Raises: ConfigError."""
+def build_provider(
+    name: str, values: Mapping[str, str], environ: Mapping[str, str], files: FileView
+) -> Provider:
     setting = f"{PROVIDERS}.{name}.class"
     given = values.get(setting, "").strip()
 
-    def parameter(what: str) -> str:
-        return values.get(f"{PROVIDERS}.{name}.param.{what}", "").strip()
+    def parameter(key: str) -> str:
+        return values.get(f"{PROVIDERS}.{name}.param.{key}", "").strip()
 
-    def checked(path: str) -> str:
-        """Raises: ValueError."""
+    def allowed_path(path: str) -> str:
         real, allowed = files.real_path(path), parameter("allowed.paths")
         if allowed and not any(is_within(real, files.real_path(each)) for each in list_of(allowed)):
             raise ValueError(f"{path} is not among {PROVIDERS}.{name}.param.allowed.paths")
         return real
 
-    def in_file(path: str, key: str) -> str | None:
+    def from_file(path: str, key: str) -> str | None:
         from pykbroker.config.properties import parse_properties
 
-        return parse_properties(files.read_text(checked(path), f"${{{name}:...}}")).get(key)
+        return parse_properties(files.read_text(allowed_path(path), f"${{{name}:...}}")).get(key)
 
-    def in_folder(path: str, key: str) -> str | None:
-        return files.read_text(checked(os.path.join(path, key)), f"${{{name}:...}}")
+    def from_directory(path: str, key: str) -> str | None:
+        return files.read_text(allowed_path(os.path.join(path, key)), f"${{{name}:...}}")
 
-    def in_environment(_path: str, key: str) -> str | None:
+    def from_environment(_path: str, key: str) -> str | None:
         from pykbroker.text.java_patterns import compiled
 
         allowed = compiled(parameter("allowlist.pattern") or ".*")
         return environ.get(key) if allowed.fullmatch(key) else None
 
-    served: dict[str, Look] = {
-        f"{PACKAGE}FileConfigProvider": in_file,
-        f"{PACKAGE}DirectoryConfigProvider": in_folder,
-        f"{PACKAGE}EnvVarConfigProvider": in_environment,
+    built_in: dict[str, Provider] = {
+        f"{PACKAGE}FileConfigProvider": from_file,
+        f"{PACKAGE}DirectoryConfigProvider": from_directory,
+        f"{PACKAGE}EnvVarConfigProvider": from_environment,
     }
-    if given not in served:
-        fix = f"no other Java class can be loaded; give one of {', '.join(served)}"
+    if given not in built_in:
+        fix = f"pykbroker cannot load other Java classes; give one of {', '.join(built_in)}"
         raise ConfigError(setting, given, fix)
-    return served[given]
+    return built_in[given]
 
 
-def filled(name: str, value: str, looks: Mapping[str, Look]) -> str:
-    """name: of the setting. Raises: ConfigError, StartError."""
+def substitute(name: str, value: str, providers: Mapping[str, Provider]) -> str:
+    """Replace the placeholders in the value of the setting `name`."""
 
-    def put_in(found: re.Match[str]) -> str:
-        look = looks.get(found[1])
-        if look is None:  # Kafka, too, takes it as it is
-            return found[0]
+    def lookup(match: re.Match[str]) -> str:
+        provider = providers.get(match[1])
+        if provider is None:  # Like Kafka, keep a placeholder with an unknown provider.
+            return match[0]
         try:
-            there = look(found[2] or "", found[3])
+            replacement = provider(match[2] or "", match[3])
         except ValueError as error:
-            raise ConfigError(name, found[0], str(error)) from None
-        if there is None:
-            raise ConfigError(name, found[0], "nothing of that name is there")
-        return there
+            raise ConfigError(name, match[0], str(error)) from None
+        if replacement is None:
+            raise ConfigError(name, match[0], "the config provider has no value for this key")
+        return replacement
 
-    return VARIABLE.sub(put_in, value)
+    return VARIABLE.sub(lookup, value)

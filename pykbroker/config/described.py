@@ -1,4 +1,4 @@
-"""What DescribeConfigs tells of one setting, and where a value can come from."""
+"""The entries of a DescribeConfigs response. Kafka counterpart: ConfigEntry."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 
 class Source(IntEnum):
-    """Where a value comes from, with its code on the wire (Kafka: DescribeConfigsResponse.ConfigSource).
+    """Where a value comes from, with its wire code (Kafka's DescribeConfigsResponse.ConfigSource).
 
-    The order of precedence is that of the rows: a topic's own value first, the default last.
+    The first five members are in order of precedence.
     """
 
     TOPIC = 1
@@ -22,7 +22,7 @@ class Source(IntEnum):
 
 
 class Synonym(NamedTuple):
-    """A name that this value could come from, and the value it has there; None for a secret."""
+    """A setting that a value can come from. The value of a secret is None."""
 
     name: str
     value: str | None
@@ -30,7 +30,7 @@ class Synonym(NamedTuple):
 
 
 class Described(NamedTuple):
-    """One row of a DescribeConfigs answer. The first synonym, if there is one, is where the value comes from."""
+    """One entry of a DescribeConfigs response. The first synonym, if any, is the source of the value."""
 
     name: str
     value: str | None

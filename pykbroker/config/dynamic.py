@@ -1,7 +1,7 @@
-"""What AlterConfigs set for brokers, checked as a start checks what it is given: each value, and all of them together.
+"""Validation of the dynamic broker settings that AlterConfigs stored. Kafka counterpart: DynamicBrokerConfig.
 
-A bad value may stand in the store anyway, written by another version or tool. It must not keep the broker from starting, so
-it is left out, and the caller tells its name.
+They pass the same checks as static settings. Another version or tool may have stored an invalid value, which must not
+prevent startup. Such a value is skipped, and the caller logs it.
 """
 
 from __future__ import annotations
@@ -13,79 +13,80 @@ from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.loading import check_one, check_together
 from pykbroker.errors import ConfigError
 
-# Kafka opens and closes listeners while it runs; here that takes a restart, and an answer must not say otherwise.
-AT_START_ONLY = frozenset(
+# Kafka can change these at runtime. Here they need a restart, so AlterConfigs must not report success.
+STATIC_ONLY = frozenset(
     {"listeners", "advertised.listeners", "listener.security.protocol.map", "config.providers"}
 )
 
 
-class Stored(NamedTuple):
-    """A value of this broker alone, or of all."""
+class DynamicValue(NamedTuple):
+    """A stored dynamic value, for this broker or for the whole cluster."""
 
-    is_own: bool
+    is_per_broker: bool
     name: str
     value: str
 
 
 def is_dynamic(name: str) -> bool:
-    """Whether it may change while the broker runs. A name that Kafka does not know may, as there.
+    """Return whether a setting can be changed at runtime. As in Kafka, an unknown name can.
 
-    What a listener has of its own may change if the setting itself may: nobody who can change settings by a request shall
-    say how logins are checked.
+    A listener-prefixed setting is dynamic only if its base setting is. Otherwise a client that may alter configs could
+    change how credentials are checked.
     """
     setting = base_setting(name)
-    return setting is None or (setting.dynamic and name not in AT_START_ONLY)
+    return setting is None or (setting.dynamic and name not in STATIC_ONLY)
 
 
 def in_force(
     static: BrokerConfig, own: Mapping[str, str], everyones: Mapping[str, str]
 ) -> tuple[BrokerConfig, list[ConfigError]]:
-    """The settings with what is stored for this broker and for all; and what of that was left out, and why."""
-    stored = [Stored(True, *each) for each in own.items()] + [
-        Stored(False, *each) for each in everyones.items()
+    """Apply the per-broker and cluster-wide dynamic settings. Return the result, and an error for each skipped value."""
+    stored = [DynamicValue(True, *each) for each in own.items()] + [
+        DynamicValue(False, *each) for each in everyones.items()
     ]
     problems: list[ConfigError] = []
-    good = []
+    valid = []
     for each in stored:
         try:
-            check_alone(each)
-            good.append(each)
+            validate_value(each)
+            valid.append(each)
         except ConfigError as error:
             problems.append(error)
-    config = with_stored(static, good)
+    config = with_stored(static, valid)
     try:
-        if good:
+        if valid:
             check_together(config)
     except ConfigError:
-        config = with_stored(static, those_that_fit(static, good, problems))
+        config = with_stored(static, consistent_values(static, valid, problems))
     return config, problems
 
 
-def check_alone(stored: Stored) -> None:
-    """Raises: ConfigError."""
+def validate_value(stored: DynamicValue) -> None:
     if not is_dynamic(stored.name):
         setting = base_setting(stored.name)
         value = stored.value if setting is None else setting.shown(stored.value)
-        raise ConfigError(stored.name, value, "it takes a restart; set it where the broker is started")
+        raise ConfigError(
+            stored.name, value, "it cannot be changed dynamically; set it statically and restart"
+        )
     check_one(stored.name, stored.value, None)
 
 
-def those_that_fit(
-    static: BrokerConfig, stored: Iterable[Stored], problems: list[ConfigError]
-) -> list[Stored]:
-    """One after the other, each as long as it goes with those before it."""
-    fitting: list[Stored] = []
+def consistent_values(
+    static: BrokerConfig, stored: Iterable[DynamicValue], problems: list[ConfigError]
+) -> list[DynamicValue]:
+    """Add the values one at a time, and return those that are consistent with the ones before them."""
+    consistent: list[DynamicValue] = []
     for each in stored:
         try:
-            check_together(with_stored(static, [*fitting, each]))
-            fitting.append(each)
+            check_together(with_stored(static, [*consistent, each]))
+            consistent.append(each)
         except ConfigError as error:
-            problems.append(ConfigError(each.name, each.value, f"it does not go with the others: {error}"))
-    return fitting
+            problems.append(ConfigError(each.name, each.value, f"it conflicts with other settings: {error}"))
+    return consistent
 
 
-def with_stored(static: BrokerConfig, stored: Iterable[Stored]) -> BrokerConfig:
+def with_stored(static: BrokerConfig, stored: Iterable[DynamicValue]) -> BrokerConfig:
     layers: dict[bool, dict[str, str]] = {True: {}, False: {}}
     for each in stored:
-        layers[each.is_own][each.name] = each.value
+        layers[each.is_per_broker][each.name] = each.value
     return static.with_dynamic(layers[True], layers[False])

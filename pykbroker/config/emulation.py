@@ -28,7 +28,7 @@ ALWAYS = {
     "pykbroker.validate.all.records": "true",
     "group.initial.rebalance.delay.ms": "3000",
     "group.streams.initial.rebalance.delay.ms": "3000",
-    "log.message.timestamp.after.max.ms": str(2**63 - 1),  # a release without this setting has no limit
+    "log.message.timestamp.after.max.ms": str(2**63 - 1),  # A release without this setting has no limit.
 }
 """The defaults of every emulation, unless the recording has another value."""
 
@@ -109,5 +109,5 @@ def _behavior(recording: Mapping[str, Any], mode: str, levels: Mapping[str, int]
     }
     behavior.absent_settings = {name for name, value in defaults.items() if value is None}
     behavior.topic_settings = frozenset(recording["topic_settings"])
-    behavior.assigns_offline_brokers = mode == "kraft"  # ZooKeeper forgets a broker when its session ends
+    behavior.assigns_offline_brokers = mode == "kraft"  # ZooKeeper forgets a broker when its session ends.
     return behavior

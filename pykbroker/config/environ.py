@@ -3,15 +3,15 @@
 | image | recognized by | further variables are read in |
 |---|---|---|
 | apache/kafka, Confluent | (the default) | image_variables.py, key_store_variables.py |
-| Bitnami | KAFKA_CFG_..., KAFKA_TLS_..., KAFKA_CLIENT_USERS | the same, and login_variables.py |
+| Bitnami | KAFKA_CFG_..., KAFKA_TLS_..., KAFKA_CLIENT_USERS | the same, and sasl_variables.py |
 | wurstmeister | KAFKA_ADVERTISED_HOST_NAME, KAFKA_CREATE_TOPICS ... | image_variables.py |
 
-`KAFKA_NUM_PARTITIONS=3` sets num.partitions=3: the prefix is removed, the name is converted to lower case, `_` becomes `.`,
-`__` becomes `_` and `___` becomes `-`. Bitnami's prefix is `KAFKA_CFG_`. Compose files often mix the variables of two
-images, so the variables of all images are always read.
+`KAFKA_NUM_PARTITIONS=3` sets num.partitions=3: the prefix is removed, the name is converted to lower case, `_` becomes
+`.`, `__` becomes `_` and `___` becomes `-`. Bitnami's prefix is `KAFKA_CFG_`. Compose files often mix the variables of
+two images, so the variables of all images are always read.
 
-Some KAFKA_* variables are not settings. They configure the JVM, the start scripts or other programs, or Kubernetes injects
-them for a service named "kafka". These are skipped.
+Some KAFKA_* variables are not settings. They configure the JVM, the start scripts or other programs, or Kubernetes
+injects them for a service named "kafka". These are skipped.
 """
 
 from __future__ import annotations
@@ -71,10 +71,7 @@ _PREFIXES = ("KAFKA_CFG_", "KAFKA_")
 def server_properties(
     environ: Mapping[str, str], files: FileView = HOST_FILES
 ) -> tuple[list[Line], list[str]]:
-    """Return the lines of the server.properties, and the names of the skipped variables.
-
-    Raises: ConfigError, StartError.
-    """
+    """Return the lines of the server.properties and the names of the skipped variables, or raise StartError."""
     variables, sources = _read_file_variables(environ, files)
     image_variables.reject_commands(variables)
     direct, skipped = _direct_settings(variables)
@@ -91,11 +88,10 @@ def server_properties(
 def _read_file_variables(
     environ: Mapping[str, str], files: FileView
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """Replace each KAFKA_X_FILE by KAFKA_X with the file's content.
+    """Replace each KAFKA_X_FILE by KAFKA_X with the file's content. Also return a map from each such KAFKA_X to its
+    source.
 
     Only variables that the broker reads are replaced: KAFKA_SSL_CA_FILE may belong to another program.
-
-    Returns: the variables, and a map from each replaced KAFKA_X to its KAFKA_X_FILE. Raises: StartError.
     """
     variables, sources = dict(environ), {}
     for variable, path in environ.items():
@@ -103,7 +99,7 @@ def _read_file_variables(
         if name == variable or not variable.startswith("KAFKA_") or _has_own_reader(variable):
             continue
         setting = setting_name(name)
-        if base_setting(setting_name(variable) or "") is not None:  # a setting whose name ends in ".file"
+        if base_setting(setting_name(variable) or "") is not None:  # The setting's own name ends in ".file".
             continue
         if name == "KAFKA_OPTS" or _has_own_reader(name) or (setting and base_setting(setting) is not None):
             del variables[variable]

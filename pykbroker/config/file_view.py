@@ -21,13 +21,13 @@ class FileView:
         return os.path.realpath(path)
 
     def read_bytes(self, path: str) -> bytes:
-        """Return the content of a file. Raises: OSError, ValueError."""
+        """Return the content of a file, or raise OSError or ValueError."""
         with open(path_of(path), "rb") as file:
             return file.read()
 
     def read_text(self, path: str, named_by: str, code_page: str | None = None) -> str:
-        """Return the text of a file; see `pykbroker.text.files.read_text`. Raises: StartError."""
-        from pykbroker.text.files import read_text  # most brokers start without reading a file
+        """Return the text of a file, or raise StartError. See `pykbroker.text.files.read_text`."""
+        from pykbroker.text.files import read_text  # Most brokers start without reading a file.
 
         return read_text(path, named_by, code_page)
 

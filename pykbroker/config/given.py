@@ -1,4 +1,4 @@
-"""What a person means who has written a name and a value for a broker: in a file, in a variable, or behind --set."""
+"""Normalization of the setting names and values that users write in a file, an environment variable or --set."""
 
 from __future__ import annotations
 
@@ -10,62 +10,67 @@ from pykbroker.errors import ConfigError
 from pykbroker.text.paths import path_of
 from pykbroker.text.words import list_of, same_name, unquoted
 
-PATHS = ("log.dir", "log.dirs", ".location")
-"""How the names of settings end whose values are paths."""
+PATH_SUFFIXES = ("log.dir", "log.dirs", ".location")
+"""The suffixes of settings whose values are paths."""
 
 
 def name_of(name: str) -> str:
-    """Kafka's own spelling of it, where only that can be meant."""
+    """Return Kafka's spelling of a name such as `NUM_PARTITIONS`, or the name itself if it matches no setting."""
     return name if base_setting(name) else same_name(name, (*BROKER, *PLUG_INS)) or name
 
 
 def by_kafkas_names(values: Mapping[str, str]) -> dict[str, str]:
-    """What a file says of a setting in Kafka's own spelling counts before what it says in another one. The latter keeps its
-    name, so that it is told as unknown."""
-    meant = {name: name_of(name) for name in values}
-    return {name if right in values else right: values[name] for name, right in meant.items()}
+    """Convert the names to Kafka's spelling.
+
+    If a setting also appears in Kafka's spelling, that entry wins. The other keeps its name and is reported as unknown.
+    """
+    canonical = {name: name_of(name) for name in values}
+    return {name if spelling in values else spelling: values[name] for name, spelling in canonical.items()}
 
 
-def value_of(name: str, text: str, where: str, is_filled: bool = False) -> str:
-    """where: the file, the variable or the option. is_filled: config providers have put in what they have.
+def value_of(name: str, text: str, origin: str, is_filled: bool = False) -> str:
+    """Remove quotes and spaces from a value and expand paths, or raise ConfigError.
 
-    Raises: ConfigError.
+    Args:
+        origin: The file, variable or option that the value comes from.
+        is_resolved: Config providers have already replaced their placeholders.
     """
     setting = base_setting(name)
     if setting is None or setting.sensitive:
-        return text  # signs such as # and " may well belong to it
+        return text  # A secret can contain # and quotes.
     if not is_filled and is_provided(text):
         return text
-    is_list, is_path = setting.type == "list", setting.name.endswith(PATHS)
-    if is_path and (there := there_as_written(text, is_list)):
-        return there
-    if " #" in text.replace("\t", " "):  # Kafka makes it a part of the value, and of a folder's name
-        fix = "# begins a comment only at the beginning of a line; give it a line of its own"
-        raise ConfigError(name, text, f"{fix} (from {where})")
+    is_list, is_path = setting.type == "list", setting.name.endswith(PATH_SUFFIXES)
+    if is_path and (existing := existing_literal_paths(text, is_list)):
+        return existing
+    # Kafka would make the comment part of the value, such as a directory's name.
+    if " #" in text.replace("\t", " "):
+        fix = "# starts a comment only at the beginning of a line; move the comment to its own line"
+        raise ConfigError(name, text, f"{fix} (from {origin})")
     parts = list_of(text) if is_list else [unquoted(text)]
     if is_path:
         try:
             parts = [path_of(part) if part else part for part in parts]
         except ValueError as error:
-            raise ConfigError(name, text, f"{error} (from {where})") from None
+            raise ConfigError(name, text, f"{error} (from {origin})") from None
     return ",".join(parts)
 
 
 def is_provided(text: str) -> bool:
-    """Whether a part of it may stand elsewhere: ${PROVIDER:...} (config/config_providers.py)."""
+    """Return whether a value contains a ${PROVIDER:...} placeholder (config_providers.py)."""
     _, opened, rest = text.partition("${")
     return bool(opened) and ":" in rest.partition("}")[0]
 
 
-def there_as_written(text: str, is_list: bool) -> str | None:
-    """The paths with all their signs, if all of them are there.
+def existing_literal_paths(text: str, is_list: bool) -> str | None:
+    """Return the paths exactly as written, including any quotes, if all of them exist.
 
-    Kafka reads them so, and earlier versions of this broker made folders of such names, with records in them: they took away
-    only a quote at each end of the whole text.
+    Kafka reads paths literally. So did earlier versions of pykbroker, apart from removing one pair of quotes around the
+    whole value, so directories with such names can hold records.
     """
     text = text.strip()
-    without_ends = text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
-    for written in (text, without_ends):
+    without_quotes = text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
+    for written in (text, without_quotes):
         parts = [part.strip() for part in written.split(",")] if is_list else [written]
         if all(map(os.path.lexists, parts)):
             return ",".join(parts)

@@ -1,6 +1,6 @@
-"""The settings of a group (KIP-848, KIP-932, KIP-1071): its own overrides before its broker's.
+"""The settings of a group (KIP-848, KIP-932, KIP-1071), which is config resource type 32.
 
-DescribeConfigs and AlterConfigs know them as resource type 32 (Kafka: GroupConfig).
+A group's own values override the broker's. Kafka counterpart: GroupConfig.
 """
 
 from __future__ import annotations
@@ -21,8 +21,7 @@ GROUP = Table(per_group.ROWS).with_rows_of(
 
 
 def broker_setting(name: str) -> str | None:
-    """The broker setting behind a group setting: `group.` and its name, where there is such a one; of the assignor the list
-    that it is from."""
+    """Return the broker setting that provides a group setting's default, or None if there is none."""
     synonym = "group.streams.assignors" if name == "streams.assignor.name" else f"group.{name}"
     return synonym if synonym in BROKER else None
 
@@ -30,12 +29,12 @@ def broker_setting(name: str) -> str | None:
 def describe_group(
     broker: BrokerConfig, overrides: Mapping[str, str], names: Iterable[str] | None = None
 ) -> list[Described]:
-    """DescribeConfigs of a group. names: None or empty for all; unknown ones are left out."""
+    """Return a group's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     return [_describe(broker, overrides, name) for name in described_names(GROUP, overrides, names)]
 
 
 def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
-    """Behind the group's own value stands the broker's setting; only where there is none, the default (4.4.0's answers)."""
+    """Describe one setting. As in Kafka 4.4.0, the group default is a synonym only if there is no broker setting."""
     setting, synonym = GROUP[name], broker_setting(name)
     if synonym is not None:
         value, synonyms = broker.value(synonym) or "", broker.synonyms(synonym)
@@ -49,10 +48,11 @@ def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> 
 
 
 def checked_group_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
-    """The overrides of a group as they are stored.
+    """Validate a group's overrides and return them for storage.
 
-    Raises: ApiError INVALID_CONFIG: a name that is not a group setting, null, a value that does not parse or fit, or lies
-    outside the bounds that the broker sets (group.consumer.min.session.timeout.ms and its like).
+    Raises:
+        ApiError: INVALID_CONFIG for an unknown name, a null, an invalid value, or a value outside the broker's limits,
+            such as group.consumer.min.session.timeout.ms.
     """
     overrides = without_nulls("group", configs)
     for name, value in overrides.items():
@@ -70,15 +70,15 @@ def checked_group_overrides(broker: BrokerConfig, configs: Mapping[str, str | No
 def _check_override(broker: BrokerConfig, name: str, value: str) -> None:
     parsed = parsed_override("group", GROUP, name, value)
     kind, _, rest = name.replace(".num.", ".").partition(".")
-    least, most = f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
-    if least in BROKER and isinstance(parsed, int) and parsed < broker.integer(least):
-        raise invalid(f"{name} ({parsed}) is below {least} ({broker.integer(least)})")
-    if most in BROKER and isinstance(parsed, int) and parsed > broker.integer(most):
-        raise invalid(f"{name} ({parsed}) is above {most} ({broker.integer(most)})")
+    min_name, max_name = f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
+    if min_name in BROKER and isinstance(parsed, int) and parsed < broker.integer(min_name):
+        raise invalid(f"{name} ({parsed}) is below {min_name} ({broker.integer(min_name)})")
+    if max_name in BROKER and isinstance(parsed, int) and parsed > broker.integer(max_name):
+        raise invalid(f"{name} ({parsed}) is above {max_name} ({broker.integer(max_name)})")
 
 
 def _integer(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> int:
-    """A timeout or interval in force: the group's own, or its broker's."""
+    """Return the group's own value of a setting, or else the broker's."""
     if name in overrides:
         value = GROUP[name].parse(overrides[name])
         assert isinstance(value, int)

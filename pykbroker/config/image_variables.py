@@ -70,10 +70,10 @@ DEFAULT_PORT = "9092"
 
 
 def derived_settings(variables: Mapping[str, str]) -> list[Line]:
-    """Return the settings that follow from `VARIABLES` and KAFKA_PORT. Raises: ConfigError."""
+    """Return the settings that follow from `VARIABLES` and KAFKA_PORT, or raise ConfigError."""
 
     def value(variable: str) -> str:
-        return unquoted(variables.get(variable, ""))  # `docker run --env-file` keeps quotes
+        return unquoted(variables.get(variable, ""))  # `docker run --env-file` keeps quotes.
 
     lines = []
     port = value("KAFKA_PORT")
@@ -101,7 +101,7 @@ def derived_settings(variables: Mapping[str, str]) -> list[Line]:
 
 
 def reject_commands(variables: Mapping[str, str]) -> None:
-    """Reject a variable that must be run as a command: ignoring it would give all nodes the same ID. Raises: ConfigError."""
+    """Raise ConfigError for a variable that must be run as a command. Ignoring it would give all nodes the same ID."""
     for variable, result in COMMANDS.items():
         has_result = variables.get(result) or variables.get(result.replace("_", "_CFG_", 1))
         if variables.get(variable) and not has_result:
@@ -114,12 +114,12 @@ def image_defaults(
 ) -> list[Line]:
     """Return the images' defaults for listeners and log.dirs.
 
-    values: the settings read from `environ`. origins: the variable that each of them came from.
+    `values` are the settings read from `environ`, and `origins` names the variable that each came from.
     """
     in_container = is_a_container(environ)
     advertised = "advertised.listeners"
     lines = []
-    with suppress(ConfigError):  # reported later, when advertised.listeners itself is checked
+    with suppress(ConfigError):  # The validation of advertised.listeners reports this later.
         listeners = default_listeners(values.get(advertised), in_container)
         if listeners is not None:
             lines.append(meant("listeners", listeners, origins.get(advertised, "a container's default")))
@@ -130,12 +130,10 @@ def image_defaults(
 
 
 def default_listeners(advertised: str | None, in_container: bool) -> str | None:
-    """Derive `listeners` from `advertised.listeners`; return None if the broker's own default applies.
+    """Derive `listeners` from `advertised.listeners`. Return None if the broker's own default applies.
 
     A container must listen on all interfaces, because connections to a published port do not arrive on its loopback
     interface. Outside a container, a listener that is advertised as localhost binds to localhost only.
-
-    Raises: ConfigError.
     """
     if not advertised:
         return f"PLAINTEXT://:{DEFAULT_PORT}" if in_container else None

@@ -1,13 +1,13 @@
-"""JAAS settings, in which Kafka has its users and passwords: sasl.jaas.config, and files with sections.
+"""A parser for JAAS configuration, in sasl.jaas.config and in files. Kafka counterparts: JaasConfig, JaasContext.
 
     org.apache.kafka.common.security.plain.PlainLoginModule required
-        username="broker" password="secret"      // this broker's own login at others
-        user_alice="alice-secret";               // who may log in here
+        username="broker" password="secret"      // this broker's credentials for other brokers
+        user_alice="alice-secret";               // a user that this broker accepts
 
-    KafkaServer { MODULE FLAG NAME=VALUE ... ; ... };      a section of a file: one for each name of a listener or program
+    KafkaServer { MODULE FLAG NAME=VALUE ... ; ... };      a section of a file, for a listener or a program
 
-Read is what Java reads, and a little more: a value without quotes ends at white space or at a semicolon, whatever signs it
-has, and the last semicolon may be missing. A name is never told in an error: it may be half a password.
+The parser accepts what Java accepts, and a little more: an unquoted value extends to the next whitespace or semicolon,
+and the last semicolon is optional. Errors never quote the text, because any word can be part of a password.
 """
 
 from __future__ import annotations
@@ -26,22 +26,24 @@ SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
 OAUTH_MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 
 UNREAD = "\0"
-"""Begins what stands in place of JAAS settings whose file has none: that matters to whoever needs them. The
-path and the reason follow, each behind one."""
+"""The separator in a placeholder for an unusable JAAS file: it precedes the path and then the reason.
+
+The error is deferred until a listener needs the configuration.
+"""
 
 FLAGS = ("required", "requisite", "sufficient", "optional")
 
-BLANK = re.compile(r"\s*")
+WHITESPACE = re.compile(r"\s*")
 SKIPPED = re.compile(r"(?:\s+|//[^\n]*|#[^\n]*|/\*.*?\*/)*", re.DOTALL)
 WORD = re.compile(r"[^\s=;{}\"']+")
 BARE_VALUE = re.compile(r"[^\s;\"']+")
 QUOTED = re.compile(r"\"((?:[^\"\\]|\\.)*)\"|'((?:[^'\\]|\\.)*)'", re.DOTALL)
 ESCAPED = re.compile(r"\\([0-3][0-7]{2}|[0-7]{1,2}|.)", re.DOTALL)
-SIGNS = {"n": "\n", "t": "\t", "r": "\r", "f": "\f", "b": "\b", "a": "\a", "v": "\v"}
+CONTROL_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "f": "\f", "b": "\b", "a": "\a", "v": "\v"}
 
 
 class LoginModule(NamedTuple):
-    """One entry. name: of a Java class, by which the mechanism is known. options: may be secrets."""
+    """One entry of a JAAS configuration. `name` is the Java class that identifies the mechanism. Options can be secret."""
 
     name: str
     flag: str
@@ -52,8 +54,8 @@ class LoginModule(NamedTuple):
 
 
 def parse_jaas(text: str) -> tuple[LoginModule, ...]:
-    """The modules of sasl.jaas.config. Raises: ValueError with the place, and nothing of the text."""
-    reader = JaasText(text)
+    """Parse sasl.jaas.config, or raise a ValueError that gives the position but none of the text."""
+    reader = JaasScanner(text)
     modules = tuple(reader.modules())
     reader.expect_end()
     if not modules:
@@ -62,22 +64,22 @@ def parse_jaas(text: str) -> tuple[LoginModule, ...]:
 
 
 def parse_options(text: str) -> dict[str, str]:
-    """NAME="VALUE" ... alone. Raises: ValueError as `parse_jaas`."""
-    reader = JaasText(text)
+    """Parse a bare list of NAME="VALUE" options. Raise ValueError like `parse_jaas`."""
+    reader = JaasScanner(text)
     options = reader.options()
-    reader.take(";")
+    reader.accept(";")
     reader.expect_end()
     return options
 
 
 def quoted(text: str) -> str:
-    """As a value that is read as this text."""
+    """Quote and escape an option value."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def parse_sections(text: str) -> dict[str, str]:
-    """The sections of a JAAS file: name -> the text of its modules. Raises: ValueError as `parse_jaas`."""
-    reader = JaasText(text)
+    """Return the text of each section of a JAAS file, by name. Raise ValueError like `parse_jaas`."""
+    reader = JaasScanner(text)
     sections = {}
     while (name := reader.word()) is not None:
         reader.expect("{")
@@ -86,30 +88,28 @@ def parse_sections(text: str) -> dict[str, str]:
             pass
         sections[name] = text[begin : reader.at].strip()
         reader.expect("}")
-        reader.take(";")
+        reader.accept(";")
     reader.expect_end()
     return sections
 
 
-class JaasText:
-    """Goes through a text. at: how far it has come."""
+class JaasScanner:
+    """A scanner for JAAS text, whose methods raise ValueError. `at` is the current position."""
 
     def __init__(self, text: str) -> None:
         self._text = text
         self.at = 0
 
     def modules(self) -> Iterator[LoginModule]:
-        """Raises: ValueError."""
         while (name := self.word()) is not None:
             flag = self.word()
             if flag is None or flag.lower() not in FLAGS:
-                raise self._wrong(f"a login module is followed by one of {', '.join(FLAGS)}")
+                raise self._syntax_error(f"a login module must be followed by one of {', '.join(FLAGS)}")
             yield LoginModule(name, flag.lower(), self.options())
-            if not self.take(";"):
+            if not self.accept(";"):
                 return
 
     def options(self) -> dict[str, str]:
-        """Raises: ValueError."""
         found = {}
         while (name := self.word()) is not None:
             self.expect("=")
@@ -117,38 +117,36 @@ class JaasText:
         return found
 
     def word(self) -> str | None:
-        """The next one, None where there is a sign or the end."""
+        """Consume and return the next word, or return None at punctuation or at the end."""
         self._skip()
         return self._match(WORD)
 
-    def take(self, sign: str) -> bool:
-        """Whether it stands here; then it is passed."""
+    def accept(self, symbol: str) -> bool:
+        """Consume `symbol` if it comes next, and return whether it did."""
         self._skip()
-        if not self._text.startswith(sign, self.at):
+        if not self._text.startswith(symbol, self.at):
             return False
-        self.at += len(sign)
+        self.at += len(symbol)
         return True
 
-    def expect(self, sign: str) -> None:
-        """Raises: ValueError."""
-        if not self.take(sign):
-            raise self._wrong(f"{sign} is missing")
+    def expect(self, symbol: str) -> None:
+        if not self.accept(symbol):
+            raise self._syntax_error(f"{symbol} is missing")
 
     def expect_end(self) -> None:
-        """Raises: ValueError."""
         self._skip()
         if self.at < len(self._text):
-            raise self._wrong("a sign is not expected")
+            raise self._syntax_error("unexpected character")
 
     def _value(self) -> str:
-        self._skip(BLANK)  # what looks like a comment may be a password
+        self._skip(WHITESPACE)  # What looks like a comment can be a password.
         quoted = QUOTED.match(self._text, self.at)
         if quoted is not None:
             self.at = quoted.end()
             return ESCAPED.sub(_unescaped, quoted[1] if quoted[1] is not None else quoted[2])
         value = self._match(BARE_VALUE)
         if value is None:
-            raise self._wrong("a value is missing, or its quotes do not end")
+            raise self._syntax_error("a value or its closing quote is missing")
         return value
 
     def _match(self, pattern: re.Pattern[str]) -> str | None:
@@ -160,22 +158,22 @@ class JaasText:
 
     def _skip(self, what: re.Pattern[str] = SKIPPED) -> None:
         found = what.match(self._text, self.at)
-        assert found is not None  # it matches nothing, too
+        assert found is not None  # The pattern also matches an empty string.
         self.at = found.end()
 
-    def _wrong(self, what: str) -> ValueError:
+    def _syntax_error(self, what: str) -> ValueError:
         line = self._text.count("\n", 0, self.at) + 1
         column = self.at - self._text.rfind("\n", 0, self.at)
         return ValueError(f"{what} at line {line}, character {column}")
 
 
 def _unescaped(found: re.Match[str]) -> str:
-    sign = found[1]
-    return chr(int(sign, 8)) if sign[0] in "01234567" else SIGNS.get(sign, sign)
+    symbol = found[1]
+    return chr(int(symbol, 8)) if symbol[0] in "01234567" else CONTROL_ESCAPES.get(symbol, symbol)
 
 
 def unread_file(text: str) -> tuple[str, str] | None:
-    """Path and reason, where such a one stands in place of JAAS settings."""
+    """Return the path and the reason if `text` is the placeholder for an unusable JAAS file."""
     if not text.startswith(UNREAD):
         return None
     _, path, reason = text.split(UNREAD)
@@ -183,21 +181,22 @@ def unread_file(text: str) -> tuple[str, str] | None:
 
 
 def login_options(settings: ListenerSettings, module: str) -> dict[str, str]:
-    """As `options_of`, by the JAAS settings in force on a listener. Raises: ConfigError."""
+    """Return a login module's options from a listener's effective JAAS configuration, or raise ConfigError."""
     name = "sasl.jaas.config"
     return options_of(settings.text(name), settings.name(name), module)
 
 
 def options_of(text: str | None, setting: str, module: str) -> dict[str, str]:
-    """What JAAS settings say for one kind of login; nothing when they do not name it. setting: where they stand.
+    """Return a login module's options, which are empty if the configuration does not list the module.
 
-    Raises: ConfigError when they cannot be read.
+    Raises:
+        ConfigError: The configuration cannot be read. The error names `setting`.
     """
     if text is None or not text.strip():
         return {}
     if (missing := unread_file(text)) is not None:
         path, reason = missing
-        fix = f"{reason}; logins need what stands in the file of this Java option: put it there, or mend the option"
+        fix = f"{reason}; SASL needs this JAAS file, so provide it or correct the JVM option"
         raise ConfigError("java.security.auth.login.config", path, fix)
     try:
         modules = parse_jaas(text)

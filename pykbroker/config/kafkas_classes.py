@@ -1,7 +1,7 @@
-"""Kafka's own classes that do what this broker does anyway: a setting that names one of them asks for nothing else.
+"""Kafka's built-in classes whose behavior pykbroker implements, so that settings may name them.
 
-Each stands here under all names that it ever had, since files live longer than releases. What several mechanisms of logins
-have is checked by the mechanism itself (server/security).
+Each is listed under every name that it has had, because configuration files outlive releases. Server callback handlers
+depend on the mechanism, so each mechanism checks them itself (server/security).
 """
 
 from __future__ import annotations
@@ -50,4 +50,4 @@ SERVED = {
     ),
     "ssl.provider": ("SunJSSE",),
 }
-"""Setting -> classes."""
+"""The accepted classes of each setting."""

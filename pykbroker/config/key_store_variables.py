@@ -1,11 +1,11 @@
-"""Key stores and certificates as the variables of Kafka's images give them (config/environ.py).
+"""Translate the TLS environment variables of Kafka's images into settings (see environ.py).
 
-Those that end in FILENAME name a file in /etc/kafka/secrets, and those that end in CREDENTIALS one there with a password
-(apache/kafka, Confluent). The others are Bitnami's: KAFKA_TLS_CLIENT_AUTH is ssl.client.auth of all listeners,
-KAFKA_TLS_LISTENER_CLIENT_AUTH that of one.
+In apache/kafka and Confluent's image, variables that end in FILENAME name a store in /etc/kafka/secrets, and those that
+end in CREDENTIALS name a password file there. The others are Bitnami's: KAFKA_TLS_CLIENT_AUTH sets ssl.client.auth for
+all listeners, and KAFKA_TLS_LISTENER_CLIENT_AUTH sets it for one.
 
-Key stores that are mounted where Bitnami's image looks for them are found there. It wants certificates of clients unless it
-is told otherwise.
+Stores are also found at the paths where Bitnami's image looks for them. That image requires client certificates by
+default.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ BITNAMI = (
     "KAFKA_ZOOKEEPER_TLS_",
     "KAFKA_CERTIFICATE_PASSWORD",
 )
-"""How variables begin that only Bitnami's image has."""
+"""The prefixes of variables that only Bitnami's image has."""
 TLS, CLIENT_AUTH = "KAFKA_TLS_", "CLIENT_AUTH"
-OF_BITNAMI = {
+BITNAMI_VARIABLES = {
     "KAFKA_CERTIFICATE_PASSWORD": ("ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"),
     "KAFKA_TLS_TRUSTSTORE_FILE": ("ssl.truststore.location",),
     "KAFKA_TLS_TYPE": ("ssl.keystore.type", "ssl.truststore.type"),
@@ -48,14 +48,14 @@ OF_BITNAMI = {
 }
 ZOOKEEPER = "KAFKA_ZOOKEEPER_PROTOCOL"
 TAKEN = {
-    *OF_BITNAMI,
+    *BITNAMI_VARIABLES,
     ZOOKEEPER,
     "KAFKA_ZOOKEEPER_PASSWORD",
     "KAFKA_ZOOKEEPER_TLS_VERIFY_HOSTNAME",
     "KAFKA_ZOOKEEPER_USER",
 }
-"""Variables that are no settings, and are not passed over."""
-MOUNTED = {
+"""The Bitnami variables that this module reads, and that do not name a setting."""
+MOUNTED_STORES = {
     "kafka.keystore.pem": "ssl.keystore.certificate.chain",
     "kafka.keystore.key": "ssl.keystore.key",
     "kafka.truststore.pem": "ssl.truststore.location",
@@ -73,7 +73,7 @@ PLACES = (
 )
 
 
-PARTS = "LOCATION", "KEY", "CERTIFICATE_CHAIN", "CERTIFICATES"
+STORE_SUFFIXES = "LOCATION", "KEY", "CERTIFICATE_CHAIN", "CERTIFICATES"
 
 
 def is_taken(variable: str) -> bool:
@@ -84,95 +84,97 @@ def is_client_auth(variable: str) -> bool:
     return variable.startswith(TLS) and variable.endswith(CLIENT_AUTH)
 
 
-def has_tls(given: Mapping[str, str]) -> bool:
-    """Whether a listener is to speak TLS, as far as variables say it."""
+def has_tls(variables: Mapping[str, str]) -> bool:
+    """Return whether the variables configure a TLS listener."""
 
-    def told(name: str) -> str:
-        return ",".join(given.get(f"{prefix}{name}", "") for prefix in ("KAFKA_CFG_", "KAFKA_"))
+    def value_of_either(name: str) -> str:
+        return ",".join(variables.get(f"{prefix}{name}", "") for prefix in ("KAFKA_CFG_", "KAFKA_"))
 
-    protocols = dict(re.findall(r"([^\s,:\"']+):(\w+)", told("LISTENER_SECURITY_PROTOCOL_MAP")))
-    names = re.findall(r"([^\s,:\"']+)://", f"{told('LISTENERS')},{told('ADVERTISED_LISTENERS')}")
+    protocols = dict(re.findall(r"([^\s,:\"']+):(\w+)", value_of_either("LISTENER_SECURITY_PROTOCOL_MAP")))
+    names = re.findall(
+        r"([^\s,:\"']+)://", f"{value_of_either('LISTENERS')},{value_of_either('ADVERTISED_LISTENERS')}"
+    )
     return any(protocols.get(name, name).endswith("SSL") for name in names)
 
 
-def come_last(given: Mapping[str, str]) -> bool:
-    """Whether files of secrets count more than KAFKA_SSL_KEYSTORE_LOCATION and the like."""
-    return "SSL://" in given.get("KAFKA_ADVERTISED_LISTENERS", "")
+def come_last(variables: Mapping[str, str]) -> bool:
+    """Return whether the files in /etc/kafka/secrets override variables such as KAFKA_SSL_KEYSTORE_LOCATION."""
+    return "SSL://" in variables.get("KAFKA_ADVERTISED_LISTENERS", "")
 
 
-def of_secrets(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
-    """Nothing without a listener with TLS: then the scripts do not look. Raises: ConfigError, StartError."""
-    if OF_SECRETS.keys().isdisjoint(given) or not has_tls(given):
+def of_secrets(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
+    """Return the settings for the files in /etc/kafka/secrets. As in the images, they count only with a TLS listener."""
+    if OF_SECRETS.keys().isdisjoint(variables) or not has_tls(variables):
         return []
 
-    wants_certificates = unquoted(given.get("KAFKA_SSL_CLIENT_AUTH", "none")) != "none"
-    found = []
+    requests_certificates = unquoted(variables.get("KAFKA_SSL_CLIENT_AUTH", "none")) != "none"
+    lines = []
     for variable, name in OF_SECRETS.items():
-        file = unquoted(given.get(variable, ""))
+        file = unquoted(variables.get(variable, ""))
         path = os.path.join(SECRETS, file)
-        may_lack = "TRUSTSTORE" in variable and not wants_certificates
-        if not file or (may_lack and not files.exists(path)):
+        is_optional = "TRUSTSTORE" in variable and not requests_certificates
+        if not file or (is_optional and not files.exists(path)):
             continue
         if not files.exists(path):
-            raise ConfigError(variable, file, f"there is no {path}; mount the file there, or give {name}")
+            raise ConfigError(variable, file, f"{path} does not exist; mount the file there, or set {name}")
         if name.endswith(".location"):
-            found.append(meant(name, path, variable))
+            lines.append(meant(name, path, variable))
         else:
-            found.append(copied(name, files.read_text(path, variable).strip(), variable))
-    return found
+            lines.append(copied(name, files.read_text(path, variable).strip(), variable))
+    return lines
 
 
-def of_bitnami(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
-    """Raises: StartError."""
-    if not any(variable.startswith(BITNAMI) for variable in given):
+def of_bitnami(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
+    """Return the TLS settings of Bitnami's image, if any of its variables is set."""
+    if not any(variable.startswith(BITNAMI) for variable in variables):
         return []
-    found = mounted_stores(given, files)
-    for variable, names in OF_BITNAMI.items():
-        if given.get(variable):
-            found += [copied(name, given[variable], variable) for name in names]
-    for variable in sorted(filter(is_client_auth, given)):
+    lines = mounted_stores(variables, files)
+    for variable, names in BITNAMI_VARIABLES.items():
+        if variables.get(variable):
+            lines += [copied(name, variables[variable], variable) for name in names]
+    for variable in sorted(filter(is_client_auth, variables)):
         listener = variable[len(TLS) : -len(CLIENT_AUTH)].rstrip("_").lower()
-        if given[variable]:
+        if variables[variable]:
             name = f"listener.name.{listener}.ssl.client.auth" if listener else "ssl.client.auth"
-            found.append(copied(name, given[variable], variable))
-    found += of_zookeeper(given)
-    trusts = any(line.name == "ssl.truststore.location" for line in found) or "TRUSTSTORE" in own_stores(
-        given
-    )
-    if trusts and has_tls(given) and "KAFKA_TLS_CLIENT_AUTH" not in given:
-        found.append(meant("ssl.client.auth", "required", "the default of Bitnami's image"))
-    return found
+            lines.append(copied(name, variables[variable], variable))
+    lines += zookeeper_settings(variables)
+    has_truststore = any(
+        line.name == "ssl.truststore.location" for line in lines
+    ) or "TRUSTSTORE" in configured_stores(variables)
+    if has_truststore and has_tls(variables) and "KAFKA_TLS_CLIENT_AUTH" not in variables:
+        lines.append(meant("ssl.client.auth", "required", "the default of Bitnami's image"))
+    return lines
 
 
-def of_zookeeper(given: Mapping[str, str]) -> list[Line]:
-    """How this broker comes to its ZooKeeper. Raises: ConfigError."""
-    protocol = given.get(ZOOKEEPER, "")
+def zookeeper_settings(variables: Mapping[str, str]) -> list[Line]:
+    """Return the settings for the connection to ZooKeeper, or raise ConfigError if they ask for SASL."""
+    protocol = variables.get(ZOOKEEPER, "")
     if "SASL" in protocol and (
-        given.get("KAFKA_CFG_ZOOKEEPER_CONNECT") or given.get("KAFKA_ZOOKEEPER_CONNECT")
+        variables.get("KAFKA_CFG_ZOOKEEPER_CONNECT") or variables.get("KAFKA_ZOOKEEPER_CONNECT")
     ):
-        raise ConfigError(ZOOKEEPER, protocol, "a login at ZooKeeper is not served; give PLAINTEXT or SSL")
-    found = [meant("zookeeper.ssl.client.enable", "true", ZOOKEEPER)] if protocol == "SSL" else []
+        raise ConfigError(ZOOKEEPER, protocol, "SASL to ZooKeeper is not supported; give PLAINTEXT or SSL")
+    lines = [meant("zookeeper.ssl.client.enable", "true", ZOOKEEPER)] if protocol == "SSL" else []
     verify = "KAFKA_ZOOKEEPER_TLS_VERIFY_HOSTNAME"
-    if given.get(verify, "true").lower() in ("false", "no", "0"):
-        found.append(meant("zookeeper.ssl.endpoint.identification.algorithm", "", verify))
-    return found
+    if variables.get(verify, "true").lower() in ("false", "no", "0"):
+        lines.append(meant("zookeeper.ssl.endpoint.identification.algorithm", "", verify))
+    return lines
 
 
-def own_stores(given: Mapping[str, str]) -> set[str]:
-    """Which of KEYSTORE and TRUSTSTORE a setting names."""
+def configured_stores(variables: Mapping[str, str]) -> set[str]:
+    """Return which of KEYSTORE and TRUSTSTORE the variables configure explicitly."""
     stores = "KEYSTORE", "TRUSTSTORE"
-    names = {each.replace("KAFKA_CFG_", "KAFKA_", 1) for each in given if given[each]}
-    return {each for each in stores for part in PARTS if f"KAFKA_SSL_{each}_{part}" in names}
+    names = {each.replace("KAFKA_CFG_", "KAFKA_", 1) for each in variables if variables[each]}
+    return {each for each in stores for part in STORE_SUFFIXES if f"KAFKA_SSL_{each}_{part}" in names}
 
 
-def mounted_stores(given: Mapping[str, str], files: FileView) -> list[Line]:
-    """What is where Bitnami's image looks for it, unless a variable names another one. Raises: StartError."""
-    found = []
-    for file, name in MOUNTED.items():
-        path = next(filter(files.is_file, (os.path.join(place, file) for place in PLACES)), None)
+def mounted_stores(variables: Mapping[str, str], files: FileView) -> list[Line]:
+    """Return the settings for the stores at Bitnami's default paths, except for stores that a variable configures."""
+    lines = []
+    for file, name in MOUNTED_STORES.items():
+        path = next(filter(files.is_file, (os.path.join(directory, file) for directory in PLACES)), None)
         store = "KEYSTORE" if "keystore" in file else "TRUSTSTORE"
-        if path is None or (file.startswith("kafka.") and store in own_stores(given)):
+        if path is None or (file.startswith("kafka.") and store in configured_stores(variables)):
             continue
         value = path if name.endswith("location") else files.read_text(path, file).strip()
-        found.append(meant(name, value, path))
-    return found
+        lines.append(meant(name, value, path))
+    return lines

@@ -1,10 +1,10 @@
-"""To which listener a setting belongs that begins with listener.name.
+"""Assignment of `listener.name.*` settings to the listeners that they are meant for.
 
-The name of a listener stands there in small letters, with its own underscores and dashes. In a variable those are written as
-two and three, which is easily forgotten: KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH speaks of a listener "sasl", which is
-not there. Kafka passes it over, and lets in whoever comes without a certificate. Here it belongs to the listener that is
-meant, or ends the start if there is none. Where all listeners want a login, those of another one may stay: files for several
-brokers have them.
+The prefix contains the listener's name in lower case, including its underscores and dashes. In an environment variable
+those must be written as `__` and `___`, which is easy to forget: KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH refers to
+a listener "sasl" that does not exist. Kafka ignores that setting and accepts clients without a certificate. pykbroker
+applies it to the intended listener, and fails at startup if there is none. If all listeners require SASL, the SASL
+settings of unknown listeners are tolerated, because brokers often share one file.
 """
 
 from __future__ import annotations
@@ -17,40 +17,41 @@ from pykbroker.config.login_variables import JAVA_OPTIONS
 from pykbroker.config.refused_settings import is_read_per_listener
 from pykbroker.errors import ConfigError
 
-NAMING = ("listeners", "advertised.listeners")
-"""Settings with NAME://HOST:PORT."""
+ADDRESS_SETTINGS = ("listeners", "advertised.listeners")
+"""The settings whose values are lists of NAME://HOST:PORT."""
 MECHANISMS = ("plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi")
-ASKS_NOTHING = ("", "none")
+DISABLED_VALUES = ("", "none")
 
 
 def place(values: Mapping[str, str], origins: dict[str, str]) -> dict[str, str]:
-    """The settings, each under the name of the listener that it belongs to. origins: gets those names, too.
+    """Return the settings with corrected listener prefixes, and add the corrected names to `origins`.
 
-    Raises: ConfigError for what asks for protection of a listener that nobody knows.
+    Raises:
+        ConfigError: A security setting names an unknown listener.
     """
-    listeners, all_want_logins = names_in(values), want_logins(values)
-    placed = {}
+    listeners, is_sasl_only = listener_names(values), all_require_sasl(values)
+    resolved = {}
     for name, value in values.items():
-        right = placed_name(name, listeners) if name.startswith(LISTENER_PREFIX) else name
-        if right is None:
+        corrected = resolved_name(name, listeners) if name.startswith(LISTENER_PREFIX) else name
+        if corrected is None:
             setting = base_setting(name)
-            may_stay = value.strip() in ASKS_NOTHING or origins.get(name) in JAVA_OPTIONS
+            is_harmless = value.strip() in DISABLED_VALUES or origins.get(name) in JAVA_OPTIONS
             if setting and setting.name.startswith("sasl."):
-                may_stay |= all_want_logins
-            if setting and is_read_per_listener(setting.name) and not may_stay:
+                is_harmless |= is_sasl_only
+            if setting and is_read_per_listener(setting.name) and not is_harmless:
                 known = ", ".join(sorted(listeners))
-                fix = f"no listener is called so, only {known}; mend the name, or remove it"
+                fix = f"no such listener (the listeners are {known}); correct the name, or remove the setting"
                 raise ConfigError(name, setting.shown(value), fix)
-            right = name
-        placed[right] = value
+            corrected = name
+        resolved[corrected] = value
         if name in origins:
-            origins[right] = origins[name]
-    return placed
+            origins[corrected] = origins[name]
+    return resolved
 
 
-def names_in(values: Mapping[str, str]) -> set[str]:
-    """The listeners that the settings speak of, also those that this node does not open."""
-    addresses = ",".join(filter(None, map(values.get, NAMING))) or "PLAINTEXT://"
+def listener_names(values: Mapping[str, str]) -> set[str]:
+    """Return the names of all listeners that the settings mention, including those that this node does not open."""
+    addresses = ",".join(filter(None, map(values.get, ADDRESS_SETTINGS))) or "PLAINTEXT://"
     found = re.findall(r"([^\s,]+)://", addresses)
     found += re.findall(r"([^\s,:]+):", values.get("listener.security.protocol.map", ""))
     found += re.findall(r"[^\s,]+", values.get("controller.listener.names", "CONTROLLER"))
@@ -59,8 +60,8 @@ def names_in(values: Mapping[str, str]) -> set[str]:
     return {*map(str.upper, found)}
 
 
-def want_logins(values: Mapping[str, str]) -> bool:
-    """Whether nobody comes in without a login."""
+def all_require_sasl(values: Mapping[str, str]) -> bool:
+    """Return whether every client listener requires SASL."""
     protocols = dict(re.findall(r"([^\s,:]+):\s*(\w+)", values.get("listener.security.protocol.map", "")))
     controllers = values.get("controller.listener.names", "CONTROLLER")
     opened = [
@@ -69,24 +70,26 @@ def want_logins(values: Mapping[str, str]) -> bool:
     return bool(opened) and all(protocols.get(each, each).startswith("SASL") for each in opened)
 
 
-def placed_name(name: str, listeners: Iterable[str]) -> str | None:
-    """The name under which the setting is looked for; None: no listener is called so."""
+def resolved_name(name: str, listeners: Iterable[str]) -> str | None:
+    """Return the name under which the broker looks the setting up, or None if no listener matches."""
     rest = name.removeprefix(LISTENER_PREFIX)
     known = map(str.lower, listeners)
-    # One that is called exactly so comes first, as in Kafka.
+    # An exact match takes precedence, as in Kafka.
     for listener in sorted(known, key=lambda each: (rest.startswith(f"{each}."), len(each)), reverse=True):
-        setting = behind(listener, rest)
-        mechanism = next((each for each in MECHANISMS if behind(each, setting or "")), None)
+        setting = after_prefix(listener, rest)
+        mechanism = next((each for each in MECHANISMS if after_prefix(each, setting or "")), None)
         if mechanism is not None:
-            setting, listener = behind(mechanism, setting or ""), f"{listener}.{mechanism}"
+            setting, listener = after_prefix(mechanism, setting or ""), f"{listener}.{mechanism}"
         if setting in BROKER:
             return f"{LISTENER_PREFIX}{listener}.{setting}"
     is_known = any(rest.lower().startswith(f"{each.lower()}.") for each in listeners)
     return name if is_known and base_setting(name) is None else None
 
 
-def behind(word: str, text: str) -> str | None:
-    """What follows the word and a dot, whatever was written for the signs between its parts."""
-    same = text[: len(word)].lower()
-    is_so = re.sub(r"[._-]", ".", same) == re.sub(r"[._-]", ".", word) and text[len(word) :].startswith(".")
-    return text[len(word) + 1 :] if is_so else None
+def after_prefix(word: str, text: str) -> str | None:
+    """Return the text after `word` and a dot, or None. Dots, underscores and dashes in the word are interchangeable."""
+    prefix = text[: len(word)].lower()
+    matches = re.sub(r"[._-]", ".", prefix) == re.sub(r"[._-]", ".", word) and text[len(word) :].startswith(
+        "."
+    )
+    return text[len(word) + 1 :] if matches else None

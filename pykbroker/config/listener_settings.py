@@ -1,10 +1,10 @@
-"""A listener's own value of a setting, which comes before the one for all listeners.
+"""Lookup of settings with listener and mechanism prefixes. The most specific name wins:
 
-    listener.name.external.scram-sha-256.sasl.jaas.config      one login mechanism on one listener
+    listener.name.external.scram-sha-256.sasl.jaas.config      one SASL mechanism on one listener
     listener.name.external.ssl.keystore.location               one listener
-    ssl.keystore.location                                      all
+    ssl.keystore.location                                      all listeners
 
-Names of listeners and mechanisms stand there in small letters, as Kafka reads them.
+As in Kafka, the names of listeners and mechanisms are in lower case.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class ListenerSettings(TypedValues):
-    """The settings as they are in force on one listener, and for one login mechanism there if it is named."""
+    """The effective settings of one listener, and optionally of one SASL mechanism on it."""
 
     def __init__(self, config: BrokerConfig, listener: str, mechanism: str | None = None) -> None:
         own = f"{LISTENER_PREFIX}{listener.lower()}."
@@ -27,14 +27,13 @@ class ListenerSettings(TypedValues):
         self._prefixes = (own,) if mechanism is None else (f"{own}{mechanism.lower()}.", own)
 
     def name(self, setting: str) -> str:
-        """Under which name the value in force was given, for messages."""
+        """Return the full name under which the effective value was given, for messages."""
         for prefix in self._prefixes:
             if self._config.raw(prefix + setting) is not None:
                 return prefix + setting
         return setting
 
     def parsed(self, setting: str) -> Value:
-        """The checked value; None when there is none. Raises: KeyError for a name that Kafka does not have."""
         name = self.name(setting)
         if name == setting:
             return self._config.parsed(setting)

@@ -1,7 +1,8 @@
-"""Listeners: NAME://HOST:PORT, and the security protocol that stands behind each name.
+"""Parsing of listeners (NAME://HOST:PORT) and of their security protocols.
 
-A name's protocol is looked up in listener.security.protocol.map; a name that is itself a protocol needs no entry. The
-names in controller.listener.names (CONTROLLER, by custom) serve the metadata quorum (kraft_quorum.py), not Kafka clients.
+listener.security.protocol.map gives each name's protocol. A name that is itself a protocol needs no entry. The
+listeners in controller.listener.names (usually CONTROLLER) serve the metadata quorum (kraft_quorum.py), not Kafka
+clients.
 """
 
 from __future__ import annotations
@@ -15,14 +16,11 @@ from pykbroker.text.words import list_of
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 PLACEHOLDERS = "${}<>"
-"""Signs of a variable that was to be replaced: `docker run --env-file` does not, and wurstmeister's image runs a command."""
+"""Characters of an unexpanded variable. `docker run --env-file` expands none, and wurstmeister's image runs a command."""
 
 
 class ListenerAddress(NamedTuple):
-    """An address to listen on or to tell. host: "" is every address of this machine. port: 0 picks a free one.
-
-    protocol: the security protocol behind the name.
-    """
+    """An address to bind or to advertise. An empty host binds all interfaces, and port 0 picks a free port."""
 
     name: str
     host: str
@@ -34,7 +32,7 @@ class ListenerAddress(NamedTuple):
 
 
 def parse_listeners(setting: str, text: str) -> tuple[ListenerAddress, ...]:
-    """The listeners of a comma separated list. Raises: ConfigError."""
+    """Parse a comma-separated list of listeners, or raise ConfigError."""
     found = tuple(_parse_listener(setting, text, part) for part in list_of(text))
     if not found:
         raise ConfigError(
@@ -42,7 +40,7 @@ def parse_listeners(setting: str, text: str) -> tuple[ListenerAddress, ...]:
         )
     names = [listener.name for listener in found]
     if len(set(names)) != len(names):
-        raise ConfigError(setting, text, "two listeners of the same name; give each its own")
+        raise ConfigError(setting, text, "two listeners have the same name; give each a unique name")
     return found
 
 
@@ -50,7 +48,7 @@ def _parse_listener(setting: str, text: str, part: str) -> ListenerAddress:
     name, colons, address = part.partition("://")
     if any(char in address for char in PLACEHOLDERS):
         raise ConfigError(
-            setting, text, f"nothing has put a host in the place of {address!r}; write it there"
+            setting, text, f"{address!r} contains an unexpanded placeholder; write the host name"
         )
     parsed = split_address(address) if colons and name else None
     if parsed is None:
@@ -61,7 +59,7 @@ def _parse_listener(setting: str, text: str, part: str) -> ListenerAddress:
 
 
 def parse_protocol_map(setting: str, text: str) -> dict[str, str]:
-    """Listener name -> security protocol. Raises: ConfigError."""
+    """Return the security protocol of each listener name, or raise ConfigError."""
     found: dict[str, str] = {}
     for part in list_of(text):
         name, colon, protocol = (piece.strip() for piece in part.rpartition(":"))
@@ -73,5 +71,5 @@ def parse_protocol_map(setting: str, text: str) -> dict[str, str]:
 
 
 def protocol_of(name: str, protocols: dict[str, str]) -> str | None:
-    """The security protocol of a listener name; None when nothing says it."""
+    """Return a listener's security protocol, or None if it is not defined."""
     return protocols.get(name) or (name if name in PROTOCOLS else None)

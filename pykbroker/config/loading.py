@@ -1,12 +1,12 @@
-"""From what a person gave to the settings in force: defaults < file < KAFKA_* < --set < named options.
+"""Loading and validation of a broker's static settings.
 
-The KAFKA_* variables are read as the file that Kafka's images would write of them (config/environ.py).
+Later sources override earlier ones: defaults, server.properties, KAFKA_* environment variables, --set, and named
+options. The environment variables are read as the file that Kafka's images would write from them (environ.py). Aliases
+(broker.id and node.id, log.dir and log.dirs) are overridden together.
 
-The file is an unmodified server.properties. Every name is one of: used; ignored, told in one line; refused, which
-ends the start; or unknown, which warns with the nearest known name. Whatever is known is checked, also when it is ignored:
-a malformed value ends the start with one line that says setting, value and fix.
-
-Where two names mean one thing (broker.id and node.id, log.dir and log.dirs), the later layer wins as a whole.
+A setting is used, ignored (all of these share one log line), rejected (startup fails) or unknown (a warning suggests
+the closest name). Every known setting is validated, even an ignored one. An invalid value stops startup with one line
+that gives the setting, the value and the fix.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ if TYPE_CHECKING:
     from pykbroker.config.written_lines import Line
 
 MOUNTED_FILES = "/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"
-"""Where the images of Apache and Bitnami find a file without being told. With the latter no variables count."""
+"""The files that Apache's and Bitnami's images read by default. With Bitnami's, KAFKA_* variables are ignored."""
 _JVM_SUFFIXES = ("_OPTS", "_OPTIONS", "EXTRA_ARGS")
 _SECURITY_WORDS = ("ssl.", "sasl.", "listener.name")
 _ALIASES = (("broker.id", "node.id"), ("log.dirs", "log.dir"))
 
 
 class Options(NamedTuple):
-    """The named options of `pykbroker serve`; None where one was not given."""
+    """The named options of `pykbroker serve`. An option that was not given is None."""
 
     listen: str | None = None
     data_dir: str | None = None
@@ -51,7 +51,7 @@ class Options(NamedTuple):
 
 
 class LoadedSettings(NamedTuple):
-    """What the broker starts with. origins: name -> where from, in words."""
+    """The result of loading. `origins` maps each setting to the file, variable or option that set it."""
 
     config: BrokerConfig
     paths: DataPaths
@@ -60,7 +60,7 @@ class LoadedSettings(NamedTuple):
 
 
 class Layer(NamedTuple):
-    """Settings of one origin. origins: name -> where exactly it came from, in words."""
+    """The settings from one source. `origins` maps each to the file, variable or option that set it."""
 
     values: dict[str, str]
     origins: dict[str, str]
@@ -73,11 +73,12 @@ def load(
     options: Options | None = None,
     files: FileView = HOST_FILES,
 ) -> LoadedSettings:
-    """The settings, the data directories, and what is to be told at start.
+    """Load and validate the settings, or raise ConfigError or StartError.
 
-    file: path of a server.properties. environ: the process's environment. sets: "name=value" each.
-    files: where `file` and the files that the settings name are read.
-    Raises: ConfigError, StartError.
+    Args:
+        file: The path of a server.properties.
+        sets: The arguments of --set, each NAME=VALUE.
+        files: The file system from which to read `file` and the files that settings name.
     """
     options = options or Options()
     warnings: list[str] = []
@@ -94,14 +95,14 @@ def load(
     with told_from(merged.origins):
         values = merged.values
         if values.get("config.providers"):
-            from pykbroker.config.config_providers import resolved  # few have them
+            from pykbroker.config.config_providers import resolved  # Rarely needed.
 
             values = resolved(values, environ or {}, files)
         for name in [name for name, value in merged.values.items() if is_provided(value)]:
             origin = merged.origins.get(name, name)
             values[name] = value_of(name, values[name], origin, is_filled=True)
         if any(name.startswith(LISTENER_PREFIX) for name in values):
-            from pykbroker.config.listener_places import place  # few have them
+            from pykbroker.config.listener_places import place  # Rarely needed.
 
             values = place(values, merged.origins)
         config = checked(values, merged.origins)
@@ -115,20 +116,19 @@ def load(
             from pykbroker.config.jvm_security import check_jvm_options
 
             warnings += check_jvm_options(config, environ, files)
-        notes = notes._replace(lines=(*notes.lines, *overruled(layers)), warnings=tuple(warnings))
-        return LoadedSettings(config, paths_of(config, options), notes, merged.origins)
+        notes = notes._replace(lines=(*notes.lines, *overridden_notes(layers)), warnings=tuple(warnings))
+        return LoadedSettings(config, resolve_data_paths(config, options), notes, merged.origins)
 
 
 # --- layers ------------------------------------------------------------------------------------------------------
 
 
 def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
-    """The settings of a file. Raises: StartError when it cannot be read or parsed."""
     if path is None:
         return Layer({}, {})
-    from pykbroker.config.properties import parse_properties  # only who has a file pays for it
+    from pykbroker.config.properties import parse_properties  # Not needed without a file.
 
-    text = files.read_text(path, "--config", "latin-1")  # as Java reads it
+    text = files.read_text(path, "--config", "latin-1")  # Java reads properties files as Latin-1.
     try:
         given = by_kafkas_names(parse_properties(text))
     except ValueError as error:
@@ -140,36 +140,32 @@ def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
 def environ_layers(
     environ: Mapping[str, str], files: FileView = HOST_FILES
 ) -> tuple[Layer, Layer, list[str]]:
-    """What holds where nobody says anything else, the settings of an environment, and the KAFKA_* variables that are none.
-
-    Raises: ConfigError, StartError.
-    """
+    """Return the fallback settings, the settings that the environment sets, and the skipped KAFKA_* variables."""
     if not any(name.startswith("KAFKA_") for name in environ) and not has_jvm_properties(environ):
         return Layer({}, {}), Layer({}, {}), []
-    from pykbroker.config import image_variables  # only who has variables pays for it
+    from pykbroker.config import image_variables  # Not needed without such variables.
     from pykbroker.config.environ import server_properties
     from pykbroker.config.login_variables import JAAS_FILES
 
     lines, skipped = server_properties(environ, files)
-    found = written_layer(lines)
+    found = lines_layer(lines)
     fallbacks = []
     if any(name in BROKER for name in found.values):
         fallbacks = image_variables.image_defaults(*found, environ)
-    # Kafka looks into a JAAS file for what its settings do not say.
+    # Kafka uses a JAAS file only for what its settings do not configure.
     in_jaas_file = [
         line for line in lines if line.variable in JAAS_FILES and found.origins[line.name] == line.variable
     ]
     for line in in_jaas_file:
         del found.values[line.name], found.origins[line.name]
-    return written_layer([*fallbacks, *in_jaas_file]), found, skipped
+    return lines_layer([*fallbacks, *in_jaas_file]), found, skipped
 
 
 def has_jvm_properties(environ: Mapping[str, str]) -> bool:
     return any(name.endswith(_JVM_SUFFIXES) and "-D" in environ[name] for name in environ)
 
 
-def written_layer(lines: Iterable[Line]) -> Layer:
-    """Raises: ConfigError."""
+def lines_layer(lines: Iterable[Line]) -> Layer:
     from pykbroker.config.written_lines import read
 
     values, variables = read(lines)
@@ -177,7 +173,6 @@ def written_layer(lines: Iterable[Line]) -> Layer:
 
 
 def sets_layer(sets: Iterable[str]) -> Layer:
-    """The settings of --set name=value. Raises: ConfigError."""
     given: dict[str, str] = {}
     for text in sets:
         name, equals, value = text.partition("=")
@@ -189,7 +184,7 @@ def sets_layer(sets: Iterable[str]) -> Layer:
 
 
 def options_layer(options: Options) -> Layer:
-    """The settings that named options stand for. Raises: ConfigError."""
+    """Translate the named options into settings."""
     listen, data_dir = options.listen, options.data_dir
     if data_dir == "":
         raise ConfigError("--data-dir", "", "empty; give a directory")
@@ -205,7 +200,7 @@ def options_layer(options: Options) -> Layer:
 
 
 def listener_of(listen: str) -> ListenerAddress:
-    """The listener of `--listen [NAME://]HOST:PORT`. Raises: ConfigError."""
+    """Parse `--listen [NAME://]HOST:PORT`, or raise ConfigError."""
     name, colons, rest = listen.partition("://")
     address = split_address(rest if colons else listen)
     if address is None or (colons and not name):
@@ -215,7 +210,7 @@ def listener_of(listen: str) -> ListenerAddress:
 
 
 def merge(layers: Iterable[Layer]) -> Layer:
-    """Later layers over earlier ones. Raises: ConfigError when one layer contradicts itself."""
+    """Merge layers so that later ones win. Raise ConfigError if a layer contradicts itself."""
     values: dict[str, str] = {}
     origins: dict[str, str] = {}
     for layer in layers:
@@ -229,9 +224,10 @@ def merge(layers: Iterable[Layer]) -> Layer:
     return Layer(values, origins)
 
 
-def overruled(layers: Sequence[Layer]) -> Iterator[str]:
-    """A line for each setting that has no effect because of a named option, the last layer, if that may surprise: both stand
-    in one command, or the logs are elsewhere than a file says.
+def overridden_notes(layers: Sequence[Layer]) -> Iterator[str]:
+    """Yield a log line for each setting that a named option (the last layer) overrides in a surprising way.
+
+    That is the case if both are on the same command line, or if the logs are not where the settings say.
     """
     *earlier, named = layers
     for name, text in named.values.items():
@@ -241,11 +237,11 @@ def overruled(layers: Sequence[Layer]) -> Iterator[str]:
         value, origin = layer.values[given], layer.origins[given]
         is_same = value == text or (name == "log.dirs" and os.path.abspath(value) == text)
         if not is_same and (name == "log.dirs" or origin == "--set"):
-            yield f"{given}={value} (from {origin}) has no effect: {named.origins[name]} says {name}={text}"
+            yield f"Ignoring {given}={value} (from {origin}): {named.origins[name]} sets {name}={text}"
 
 
 def _unify_broker_id(values: dict[str, str]) -> None:
-    """broker.id and node.id are one number; -1 (let ZooKeeper choose) is none."""
+    """Give broker.id and node.id the same value. -1, which asks Kafka to generate an ID, counts as unset."""
     given = {values.pop(name).strip(): name for name in ("broker.id", "node.id") if name in values}
     given.pop("-1", None)
     if len(given) > 1:
@@ -261,7 +257,7 @@ def _unify_broker_id(values: dict[str, str]) -> None:
 
 
 def checked(values: Mapping[str, str], origins: Mapping[str, str]) -> BrokerConfig:
-    """origins: name -> where from, as far as that is to be told. Raises: ConfigError for what is refused or malformed."""
+    """Validate the settings and build the config, or raise ConfigError."""
     refuse_protection(values, origins)
     for name, value in values.items():
         check_one(name, value, origins.get(name), values)
@@ -312,7 +308,7 @@ def check_replaced_listeners(earlier: Layer, listen: str, config: BrokerConfig) 
 
 
 def check_one(name: str, value: str, origin: str | None, given: Container[str] = ()) -> None:
-    """given: names of all settings. Raises: ConfigError when this value is refused or malformed."""
+    """Raise ConfigError if a value is invalid or unsupported. `given` holds the names of all given settings."""
     with told_from({} if origin is None else {name: origin}):
         refuse(name, value, given)
         setting = base_setting(name)
@@ -326,7 +322,7 @@ def check_one(name: str, value: str, origin: str | None, given: Container[str] =
 
 @contextmanager
 def told_from(origins: Mapping[str, str]) -> Iterator[None]:
-    """An error about a setting says where that comes from, unless it is the command line, which everybody sees."""
+    """Add the setting's origin to a ConfigError, unless it is the command line."""
     try:
         yield
     except ConfigError as error:
@@ -337,7 +333,7 @@ def told_from(origins: Mapping[str, str]) -> Iterator[None]:
 
 
 def check_together(config: BrokerConfig) -> None:
-    """What one value says about another. Raises: ConfigError."""
+    """Validate the constraints between settings, or raise ConfigError."""
     listeners = listeners_of(config)
     advertised = advertised_of(config)
     names = {listener.name for listener in listeners}
@@ -346,19 +342,18 @@ def check_together(config: BrokerConfig) -> None:
             fix = f"{listener.name} is not among listeners ({', '.join(sorted(names))}); give the same names in both"
             raise ConfigError("advertised.listeners", config.value("advertised.listeners"), fix)
         if listener.host in ("0.0.0.0", "::"):
-            fix = "a client cannot connect to that; give a host, or none for this machine's name"
+            fix = "clients cannot connect to a wildcard address; give a host, or none for this machine's name"
             raise ConfigError("advertised.listeners", config.value("advertised.listeners"), fix)
-    between = config.text("inter.broker.listener.name")
-    if between and between.upper() not in names and not is_a_controller_alone(config):
+    inter_broker = config.text("inter.broker.listener.name")
+    if inter_broker and inter_broker.upper() not in names and not is_a_controller_alone(config):
         fix = f"not among listeners ({', '.join(sorted(names))}); give one of them"
-        raise ConfigError("inter.broker.listener.name", between, fix)
+        raise ConfigError("inter.broker.listener.name", inter_broker, fix)
     for name in ("log.retention.ms", "log.retention.minutes", "log.retention.hours"):
         value = config.integer_or_none(name)
         if value is not None and value < 1 and value != -1:
-            raise ConfigError(name, value, "too small; give 1 or more, or -1 for no bound")
-        if (
-            value is not None
-        ):  # as in Kafka, the settings with coarser units are then overridden, and not checked
+            raise ConfigError(name, value, "too small; give 1 or more, or -1 for no limit")
+        # As in Kafka, the settings with coarser units are then overridden, and not checked.
+        if value is not None:
             break
     _check_order(config, "group.min.session.timeout.ms", "group.max.session.timeout.ms")
     _check_order(config, "log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")
@@ -366,15 +361,17 @@ def check_together(config: BrokerConfig) -> None:
         1, config.integer("log.cleaner.threads")
     )
     if per_thread <= 1 << 20:
-        fix = "1 MiB or less for each of log.cleaner.threads; give more"
+        fix = "too small; give more than 1 MiB for each of log.cleaner.threads"
         raise ConfigError(
             "log.cleaner.dedupe.buffer.size", config.integer("log.cleaner.dedupe.buffer.size"), fix
         )
     queued = config.integer("queued.max.request.bytes")
-    longest = config.integer("socket.request.max.bytes")
-    if 0 < queued < longest and config.source("queued.max.request.bytes") is not Source.DEFAULT:
+    max_request = config.integer("socket.request.max.bytes")
+    if 0 < queued < max_request and config.source("queued.max.request.bytes") is not Source.DEFAULT:
         raise ConfigError(
-            "queued.max.request.bytes", queued, f"less than socket.request.max.bytes; give {longest} or more"
+            "queued.max.request.bytes",
+            queued,
+            f"less than socket.request.max.bytes; give {max_request} or more",
         )
     check_cluster_id(config)
     check_reachable(config)
@@ -385,37 +382,41 @@ def check_together(config: BrokerConfig) -> None:
 
 
 def check_cluster_id(config: BrokerConfig) -> None:
-    """It stands in files of lines, and in others as one word. Raises: ConfigError."""
+    """Reject a cluster ID that cannot be stored as one word in a line-based file."""
     name = "pykbroker.cluster.id"
     given = config.text(name)
     if given and (
-        len(given) > 64 or not all(sign.isascii() and (sign.isalnum() or sign in "._=-") for sign in given)
+        len(given) > 64 or not all(char.isascii() and (char.isalnum() or char in "._=-") for char in given)
     ):
         fix = "give up to 64 letters, digits, dots, dashes and underscores, such as 4L6g3nShT-eMCtK--X86sw"
         raise ConfigError(name, given, fix)
 
 
 def check_reachable(config: BrokerConfig) -> None:
-    """Somebody must be able to connect, or nobody could set it right. Raises: ConfigError."""
+    """Reject connection limits that would lock out the administrator who could correct them."""
     overrides = connection_overrides(config)
     for name, exceptions in (("max.connections", ()), ("max.connections.per.ip", overrides.values())):
         if config.integer(name) == 0 and not any(exceptions):
-            raise ConfigError(name, 0, "nobody could connect; give 1 or more")
+            raise ConfigError(name, 0, "no client could connect; give 1 or more")
     if 0 in (overrides.get("127.0.0.1"), overrides.get("::1")):
         name = "max.connections.per.ip.overrides"
-        raise ConfigError(name, config.text(name), "nobody on this machine could connect; give it 1 or more")
+        raise ConfigError(
+            name, config.text(name), "no local client could connect; give that address 1 or more"
+        )
 
 
-def _check_order(config: BrokerConfig, least: str, most: str) -> None:
-    if config.integer(least) > config.integer(most):
-        raise ConfigError(least, config.integer(least), f"above {most} ({config.integer(most)}); give less")
+def _check_order(config: BrokerConfig, min_name: str, max_name: str) -> None:
+    if config.integer(min_name) > config.integer(max_name):
+        raise ConfigError(
+            min_name, config.integer(min_name), f"above {max_name} ({config.integer(max_name)}); give less"
+        )
 
 
-# --- what the values mean ----------------------------------------------------------------------------------------
+# --- derived values
 
 
 def listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
-    """The addresses to listen on, controller listeners left out. Raises: ConfigError."""
+    """Return the listeners for clients and brokers, without the controller listeners. Raise ConfigError."""
     if is_a_controller_alone(config):
         return ()
     return served_listeners(
@@ -426,12 +427,12 @@ def listeners_of(config: BrokerConfig) -> tuple[ListenerAddress, ...]:
 
 
 def protocol_on(config: BrokerConfig, listener: str) -> str:
-    """What a client's security.protocol has to be there."""
+    """Return the security.protocol that a client needs on a listener."""
     return next((each.protocol for each in listeners_of(config) if each.name == listener), "PLAINTEXT")
 
 
 def advertised_of(config: BrokerConfig) -> tuple[ListenerAddress, ...] | None:
-    """The addresses to tell clients; None when not set: each is told the one at which it came. Raises: ConfigError."""
+    """Return the advertised listeners, or None if they are not set and each client gets the address that it connected to."""
     text = config.value("advertised.listeners")
     if not text or is_a_controller_alone(config):
         return None
@@ -440,7 +441,7 @@ def advertised_of(config: BrokerConfig) -> tuple[ListenerAddress, ...] | None:
 
 
 def is_a_controller_alone(config: BrokerConfig) -> bool:
-    """A node that no client of Kafka's comes to. It may be given the brokers' settings, too."""
+    """Return whether the node is only a controller. Such a node may still be given the brokers' settings."""
     return config.listing("process.roles") == ["controller"]
 
 
@@ -462,12 +463,12 @@ def controller_protocol(config: BrokerConfig, listener: str) -> str:
 
 
 def controller_names(config: BrokerConfig) -> set[str]:
-    """The listener names that belong to a quorum. CONTROLLER counts without being named, unless it has a use."""
+    """Return the names of the controller listeners, which default to CONTROLLER."""
     return {*map(str.upper, config.listing("controller.listener.names") or ["CONTROLLER"])}
 
 
 def connection_overrides(config: BrokerConfig) -> dict[str, int]:
-    """max.connections.per.ip.overrides as host -> count. Raises: ConfigError."""
+    """Parse max.connections.per.ip.overrides into a limit per host, or raise ConfigError."""
     name = "max.connections.per.ip.overrides"
     found: dict[str, int] = {}
     for part in list_of(config.text(name) or ""):
@@ -480,8 +481,7 @@ def connection_overrides(config: BrokerConfig) -> dict[str, int]:
     return found
 
 
-def paths_of(config: BrokerConfig, options: Options) -> DataPaths:
-    """The data directories. Raises: ConfigError."""
+def resolve_data_paths(config: BrokerConfig, options: Options) -> DataPaths:
     if options.data_dir is not None:
         return data_paths.of_data_dir(options.data_dir)
     for name in ("log.dirs", "log.dir"):

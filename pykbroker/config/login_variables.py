@@ -1,8 +1,9 @@
-"""Users and passwords as variables of Bitnami's image give them, and the JAAS files of all (config/environ.py).
+"""Translate Bitnami's SASL environment variables, and the JAAS files of all images, into settings (see environ.py).
 
-KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS are users of PLAIN and of SCRAM, with both on offer. KAFKA_INTER_BROKER_USER
-and KAFKA_INTER_BROKER_PASSWORD are how this broker logs in at others, and one more such user. KAFKA_OPTS with
--Djava.security.auth.login.config=FILE names a file of JAAS settings, for each listener its own, which count more.
+KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS define users for both PLAIN and SCRAM, and enable both.
+KAFKA_INTER_BROKER_USER and KAFKA_INTER_BROKER_PASSWORD add the user with which this broker authenticates to others. A
+JAAS file, named by -Djava.security.auth.login.config=FILE in KAFKA_OPTS, overrides them and can have a section per
+listener.
 """
 
 from __future__ import annotations
@@ -29,44 +30,52 @@ JAVA_OPTIONS = (
     "JDK_JAVA_OPTIONS",
     "_JAVA_OPTIONS",
 )
-"""Variables with options of Java, of which the first is meant for this one."""
-MOUNTED = ("/opt/bitnami/kafka/config/kafka_jaas.conf", "/bitnami/kafka/config/kafka_jaas.conf")
-"""Where Bitnami's image finds such a file without being told."""
-JAAS_FILES = frozenset((*JAVA_OPTIONS, *MOUNTED))
-"""What settings of JAAS files have for their variable."""
-SECTION = "KafkaServer"  # for all listeners; LISTENER.KafkaServer for one
+"""The variables that hold JVM options. The first is the usual place for a JAAS file."""
+MOUNTED_JAAS_FILES = ("/opt/bitnami/kafka/config/kafka_jaas.conf", "/bitnami/kafka/config/kafka_jaas.conf")
+"""The JAAS files that Bitnami's image reads by default."""
+JAAS_FILES = frozenset((*JAVA_OPTIONS, *MOUNTED_JAAS_FILES))
+"""The possible origins of a setting that comes from a JAAS file."""
+SECTION = "KafkaServer"  # The section for all listeners. LISTENER.KafkaServer applies to one.
 
 
 USERS, PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
-OWN_USER, OWN_PASSWORD = "KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"
-FORMER = {USERS: "KAFKA_BROKER_USER", PASSWORDS: "KAFKA_BROKER_PASSWORD"}
+INTER_BROKER_USER, INTER_BROKER_PASSWORD = "KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"
+LEGACY_NAMES = {USERS: "KAFKA_BROKER_USER", PASSWORDS: "KAFKA_BROKER_PASSWORD"}
 CONTROLLER_USER, CONTROLLER_PASSWORD = "KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"
-TAKEN = {USERS, PASSWORDS, OWN_USER, OWN_PASSWORD, CONTROLLER_USER, CONTROLLER_PASSWORD, *FORMER.values()}
-"""Variables that are no settings, and are not passed over."""
+TAKEN = {
+    USERS,
+    PASSWORDS,
+    INTER_BROKER_USER,
+    INTER_BROKER_PASSWORD,
+    CONTROLLER_USER,
+    CONTROLLER_PASSWORD,
+    *LEGACY_NAMES.values(),
+}
+"""The variables that this module reads, and that do not name a setting."""
 
 
-def lines_of(given: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
-    """Raises: ConfigError."""
-    found = of_users(given) | of_controller_user(given)
-    mounted = next(filter(files.is_file, MOUNTED), None)
-    options = {name: given[name] for name in JAVA_OPTIONS if JAAS_OPTION in given.get(name, "")}
+def lines_of(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
+    """Return the SASL settings that the variables and JAAS files define, or raise ConfigError."""
+    settings = user_settings(variables) | controller_user_settings(variables)
+    mounted = next(filter(files.is_file, MOUNTED_JAAS_FILES), None)
+    options = {name: variables[name] for name in JAVA_OPTIONS if JAAS_OPTION in variables.get(name, "")}
     if not options and mounted is not None:
         options = {mounted: f"{JAAS_OPTION}={mounted}"}
     for variable, text in options.items():
-        found |= {name: (value, variable) for name, (value, _) in of_jaas_file(text, files).items()}
-    return [meant(name, value, variable) for name, (value, variable) in found.items()]
+        settings |= {name: (value, variable) for name, (value, _) in jaas_file_settings(text, files).items()}
+    return [meant(name, value, variable) for name, (value, variable) in settings.items()]
 
 
-def of_jaas_file(java_options: str, files: FileView) -> dict[str, tuple[str, str]]:
-    """The settings that the file of a Java option has for brokers.
+def jaas_file_settings(java_options: str, files: FileView) -> dict[str, tuple[str, str]]:
+    """Return the broker settings in the JAAS file that the JVM options name.
 
-    One that cannot be read is an error only where somebody needs it: the variable may have come along from another machine.
-    Raises: ConfigError.
+    A missing file is an error only if a listener needs it, because the variable may have been copied from another
+    machine.
     """
     named = re.search(JAAS_FILE, java_options)
     if named is None:
         return {}
-    from pykbroker.config.jaas import UNREAD, parse_sections  # few have them
+    from pykbroker.config.jaas import UNREAD, parse_sections  # Rarely needed.
     from wire.saved_text import text_of
 
     path = unquoted(named[1])
@@ -75,29 +84,31 @@ def of_jaas_file(java_options: str, files: FileView) -> dict[str, tuple[str, str
     except OSError as error:
         return {JAAS: (f"{UNREAD}{path}{UNREAD}{error.strerror}", "KAFKA_OPTS")}
     except ValueError as error:
-        fix = f"{error}; mend that file, or take the option away"
+        fix = f"{error}; correct that file, or remove the option"
         raise ConfigError("java.security.auth.login.config", path, fix) from None
-    found = {}
+    settings = {}
     for name, modules in sections.items():
         listener, _, section = name.rpartition(".")
         if section == SECTION:
             setting = f"listener.name.{listener.lower()}.{JAAS}" if listener else JAAS
-            found[setting] = modules, "KAFKA_OPTS"
-    if not found:
+            settings[setting] = modules, "KAFKA_OPTS"
+    if not settings:
         others = f", only {', '.join(sections)}" if sections else ""
         return {JAAS: (f"{UNREAD}{path}{UNREAD}it has no section {SECTION}{others}", "KAFKA_OPTS")}
-    return found
+    return settings
 
 
-def of_controller_user(given: Mapping[str, str]) -> dict[str, tuple[str, str]]:
+def controller_user_settings(variables: Mapping[str, str]) -> dict[str, tuple[str, str]]:
     """Return the settings that make Bitnami's controller user the only PLAIN user of the controller listeners."""
-    user, password = (unquoted(given.get(name, "")) for name in (CONTROLLER_USER, CONTROLLER_PASSWORD))
+    user, password = (unquoted(variables.get(name, "")) for name in (CONTROLLER_USER, CONTROLLER_PASSWORD))
     if not user or not password:
         return {}
     from pykbroker.config.jaas import PLAIN_MODULE, quoted
 
     jaas = f"{PLAIN_MODULE} required username={quoted(user)} password={quoted(password)} user_{user}={quoted(password)};"
-    names = given.get("KAFKA_CFG_CONTROLLER_LISTENER_NAMES") or given.get("KAFKA_CONTROLLER_LISTENER_NAMES")
+    names = variables.get("KAFKA_CFG_CONTROLLER_LISTENER_NAMES") or variables.get(
+        "KAFKA_CONTROLLER_LISTENER_NAMES"
+    )
     settings = {}
     for name in list_of(unquoted(names or "CONTROLLER").lower()):
         settings[f"listener.name.{name}.plain.{JAAS}"] = jaas, CONTROLLER_USER
@@ -105,32 +116,37 @@ def of_controller_user(given: Mapping[str, str]) -> dict[str, tuple[str, str]]:
     return settings
 
 
-def of_users(given: Mapping[str, str]) -> dict[str, tuple[str, str]]:
-    """Raises: ConfigError."""
-    if TAKEN.isdisjoint(given):
+def user_settings(variables: Mapping[str, str]) -> dict[str, tuple[str, str]]:
+    """Return the settings for Bitnami's client users and inter-broker user."""
+    if TAKEN.isdisjoint(variables):
         return {}
-    from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, quoted  # few have them
+    from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, quoted  # Rarely needed.
 
-    def told(variable: str) -> str:
-        return unquoted(given.get(variable) or given.get(FORMER.get(variable, ""), ""))
+    def read(variable: str) -> str:
+        return unquoted(variables.get(variable) or variables.get(LEGACY_NAMES.get(variable, ""), ""))
 
-    names, passwords = (re.split(r"[,;\s]+", told(variable).strip(",; ")) for variable in (USERS, PASSWORDS))
+    names, passwords = (re.split(r"[,;\s]+", read(variable).strip(",; ")) for variable in (USERS, PASSWORDS))
     if len(names) != len(passwords):
-        fix = f"{len(names)} users, and {len(passwords)} in {PASSWORDS}; give each user a password"
+        fix = (
+            f"it lists {len(names)} users, but {PASSWORDS} lists {len(passwords)}; give each user a password"
+        )
         raise ConfigError(USERS, ",".join(names), fix)
     users = {name: password for name, password in zip(names, passwords, strict=True) if name and password}
-    own, secret = told(OWN_USER), told(OWN_PASSWORD)
-    login = ""
-    if own and secret:
-        users[own] = secret
-        login = f" username={quoted(own)} password={quoted(secret)}"
+    broker_user, broker_password = read(INTER_BROKER_USER), read(INTER_BROKER_PASSWORD)
+    credentials = ""
+    if broker_user and broker_password:
+        users[broker_user] = broker_password
+        credentials = f" username={quoted(broker_user)} password={quoted(broker_password)}"
     if not users:
         return {}
     options = "".join(f" user_{name}={quoted(password)}" for name, password in users.items())
     created = " ".join(f"{name}={quoted(password)}" for name, password in users.items())
-    variable = USERS if names != [""] else OWN_USER
+    variable = USERS if names != [""] else INTER_BROKER_USER
     return {
-        JAAS: (f"{PLAIN_MODULE} required{login}{options}; {SCRAM_MODULE} required{login};", variable),
+        JAAS: (
+            f"{PLAIN_MODULE} required{credentials}{options}; {SCRAM_MODULE} required{credentials};",
+            variable,
+        ),
         "sasl.enabled.mechanisms": (MECHANISMS, variable),
         "pykbroker.create.users": (created, variable),
     }

@@ -1,4 +1,4 @@
-"""What is set on a topic or a group itself: names and values as a client gives them, checked against a table of settings."""
+"""Validation of the settings that clients set on a topic or group. All errors are ApiError with INVALID_CONFIG."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from wire.errors import ErrorCode
 
 
 def described_names(table: Table, overrides: Mapping[str, str], names: Iterable[str] | None) -> list[str]:
-    """Those that DescribeConfigs tells of. names: None or empty for all; unknown ones are left out."""
-    wanted = set(names or ())
+    """Return the names that DescribeConfigs lists: all visible ones, or those in `names` if that is not empty."""
+    requested = set(names or ())
     return [
         name
         for name in table
-        if (name in overrides or not table[name].internal) and (not wanted or name in wanted)
+        if (name in overrides or not table[name].internal) and (not requested or name in requested)
     ]
 
 
 def without_nulls(kind: str, configs: Mapping[str, str | None]) -> dict[str, str]:
-    """kind: "topic" or "group". Raises: ApiError INVALID_CONFIG for a null."""
+    """Reject null values. `kind` is "topic" or "group"."""
     nulls = [name for name, value in configs.items() if value is None]
     if nulls:
         raise invalid(f"Null value not supported for {kind} configs: " + ",".join(nulls))
@@ -29,7 +29,7 @@ def without_nulls(kind: str, configs: Mapping[str, str | None]) -> dict[str, str
 
 
 def parsed_override(kind: str, table: Table, name: str, value: str) -> Value:
-    """Raises: ApiError INVALID_CONFIG for a name that is not in the table, or a value that does not parse or fit."""
+    """Parse a value, rejecting unknown names and invalid values."""
     setting = table.get(name)
     if setting is None:
         near = table.nearest(name)

@@ -1,7 +1,8 @@
-"""Where the data lies: `--data-dir D` is D/log for the logs and D/zk for the store.
+"""The layout of the data directories.
 
-log.dirs alone leaves the store beside the first of them, as `<dir>.zk`, and never inside: a log directory holds only what
-Kafka itself would accept there.
+With `--data-dir D`, the logs are in D/log and the metadata store is in D/zk. With only log.dirs, the store is next to
+the first log directory, in `<dir>.zk`. It is never inside one, because a log directory must hold only what Kafka
+accepts there.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from pykbroker.text.paths import is_within, path_of
 
 
 class DataPaths(NamedTuple):
-    """Absolute paths. log_dirs: where partitions lie, at least one. store_dir: znodes, their log and snapshots."""
+    """The absolute paths of the log directories (at least one) and of the metadata store."""
 
     log_dirs: tuple[str, ...]
     store_dir: str
 
 
 def of_data_dir(data_dir: str) -> DataPaths:
-    """The layout of one directory for all. Raises: ConfigError."""
+    """Return the layout for --data-dir, or raise ConfigError."""
     try:
         root = os.path.abspath(path_of(data_dir))
     except ValueError as error:
@@ -30,18 +31,18 @@ def of_data_dir(data_dir: str) -> DataPaths:
 
 
 def of_log_dirs(setting: str, log_dirs: list[str]) -> DataPaths:
-    """The layout when only log directories are named. Raises: ConfigError."""
+    """Return the layout for log.dirs or log.dir, or raise ConfigError."""
     text = ",".join(log_dirs)
     if not log_dirs or not all(log_dirs):
         raise ConfigError(setting, text, "no directory; give one or more paths separated by commas")
     absolute = tuple(os.path.abspath(path) for path in log_dirs)
     if len(set(map(os.path.normcase, absolute))) != len(absolute):
-        raise ConfigError(setting, text, "the same directory twice; give each once")
+        raise ConfigError(setting, text, "a directory is listed twice; give each once")
     if not os.path.basename(absolute[0]):
-        raise ConfigError(setting, text, "the root directory; give a directory of its own")
+        raise ConfigError(setting, text, "the root directory cannot be used; give a dedicated directory")
     store = absolute[0] + ".zk"
     for path in absolute:
         if is_within(store, path):
-            fix = f"the store would lie in {store}, inside a log directory; give --data-dir or other directories"
+            fix = f"the metadata store {store} would be inside a log directory; give --data-dir or other directories"
             raise ConfigError(setting, text, fix)
     return DataPaths(absolute, store)

@@ -1,23 +1,20 @@
-"""Java's .properties syntax, as an unmodified server.properties has it (java.util.Properties.load).
+r"""A parser for Java's .properties syntax, equivalent to java.util.Properties.load.
 
-A line is a key, a separator (`=`, `:` or white space) and a value. `#` or `!` as the first character that is not white
-space makes a comment. A backslash at the end of a line continues it on the next one, without that one's leading white space;
-elsewhere it escapes: \\t \\n \\r \\f \\uXXXX, and any other character stands for itself. Of a key given twice the last wins.
+A line has a key, a separator (`=`, `:` or whitespace) and a value. A line whose first non-whitespace character is `#`
+or `!` is a comment. A trailing backslash joins the next line, without its leading whitespace. Any other backslash
+starts an escape: \t, \n, \r, \f, \uXXXX, or a literal character. If a key appears twice, the last value wins.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-_BLANK = " \t\f"
+_WHITESPACE = " \t\f"
 _ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    """Key -> value, in the order of the file.
-
-    Raises: ValueError for a malformed \\uXXXX, the one thing that the syntax does not allow.
-    """
+    r"""Return the properties in file order. The only possible error is a ValueError for a malformed \uXXXX."""
     found: dict[str, str] = {}
     for line in _logical_lines(text):
         key_end, value_start = _split_points(line)
@@ -26,10 +23,10 @@ def parse_properties(text: str) -> dict[str, str]:
 
 
 def _logical_lines(text: str) -> Iterator[str]:
-    """Lines with their continuations joined, without comments and empty ones."""
+    """Yield the lines with continuations joined, skipping comments and empty lines."""
     pending = ""
     for natural in text.replace("\r\n", "\n").replace("\r", "\n").split("\n"):
-        line = natural.lstrip(_BLANK)
+        line = natural.lstrip(_WHITESPACE)
         if not pending and (not line or line[0] in "#!"):
             continue
         continuing = _ends_with_escape(line)
@@ -42,22 +39,22 @@ def _logical_lines(text: str) -> Iterator[str]:
 
 
 def _ends_with_escape(line: str) -> bool:
-    """An odd number of backslashes at the end: the last one is not itself escaped."""
+    """Return whether the line ends with an unescaped backslash."""
     return (len(line) - len(line.rstrip("\\"))) % 2 == 1
 
 
 def _split_points(line: str) -> tuple[int, int]:
-    """Where the key ends and where the value begins."""
+    """Return the end of the key and the start of the value."""
     end = 0
-    while end < len(line) and line[end] not in "=:" + _BLANK:
+    while end < len(line) and line[end] not in "=:" + _WHITESPACE:
         end += 2 if line[end] == "\\" else 1
     end = min(end, len(line))
     start = end
-    while start < len(line) and line[start] in _BLANK:
+    while start < len(line) and line[start] in _WHITESPACE:
         start += 1
     if start < len(line) and line[start] in "=:":
         start += 1
-        while start < len(line) and line[start] in _BLANK:
+        while start < len(line) and line[start] in _WHITESPACE:
             start += 1
     return end, start
 

@@ -1,8 +1,8 @@
-"""What this broker will not start with: nobody may believe to be protected who is not.
+"""Rejection of unsupported settings, so that an operator never relies on security that is not enforced.
 
-Refused is every setting whose row says `refused`, when its value is neither empty nor Kafka's default. A listener's own form
-of a setting (listener.name.external.ssl.keystore.location) counts as the setting itself. So is a name that nearly is one of
-those that decide who comes in: Kafka passes over ssl.client.authentication=required, and lets in everybody.
+A setting that is marked `refused` may only be empty or have Kafka's default. That includes its listener-prefixed
+forms, such as listener.name.external.ssl.provider. Misspellings of the settings that control access are rejected too:
+Kafka ignores ssl.client.authentication=required, and accepts every client.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from pykbroker.config.setting import REFUSALS
 from pykbroker.errors import ConfigError
 from pykbroker.text.words import nearest
 
-DECISIVE = ("authorizer.class.name", "listener.security.protocol.map", "ssl.client.auth")
-"""Settings that decide who comes in."""
+ACCESS_SETTINGS = ("authorizer.class.name", "listener.security.protocol.map", "ssl.client.auth")
+"""The settings whose misspelling would leave the broker open."""
 FOREIGN_PREFIXES = ("rsm.config.", "rlmm.config.", "config.providers.", "confluent.", "metrics.context.")
-"""Settings of plug-ins and of other distributions."""
+"""The prefixes of settings that belong to plugins and other distributions."""
 
 OF_CONNECTIONS = (
     "max.connections",
@@ -27,59 +27,64 @@ OF_CONNECTIONS = (
     "connections.max.reauth.ms",
     "connection.failed.authentication.delay.ms",
 )
-"""Of these each listener may have its own value, as of those of TLS and logins."""
+"""The settings that can have a listener prefix, in addition to those of TLS and SASL."""
 
 
-def nearest_decisive(name: str) -> str | None:
-    """Which of them is meant by a name that is no setting: one that it contains, whatever stands between its words, or one
-    that differs in a few letters."""
+def closest_access_setting(name: str) -> str | None:
+    """Return the access control setting that an unknown name probably means, or None.
+
+    The name must contain the setting's words, with any separators, or differ from it in a few letters.
+    """
     if name.startswith(FOREIGN_PREFIXES):
         return None
-    words = {each.replace(".", ""): each for each in DECISIVE}
+    words = {each.replace(".", ""): each for each in ACCESS_SETTINGS}
     letters = "".join(filter(str.isalnum, name.lower()))
     found = next((each for each in words if each in letters), None) or nearest(letters, words, 0.85)
     return None if found is None else words[found]
 
 
 def is_read_per_listener(name: str) -> bool:
-    """Whether a listener may have a value of its own (config/listener_settings.py)."""
+    """Return whether a listener can have its own value of this setting (listener_settings.py)."""
     return name.startswith(("ssl.", "sasl.")) or name in OF_CONNECTIONS
 
 
 def refuse(name: str, value: str, given: Container[str]) -> None:
-    """given: names of all settings. Raises: ConfigError when this one must not have this value."""
+    """Raise ConfigError if the setting must not have this value. `given` holds the names of all given settings."""
     setting = base_setting(name)
     if setting is None:
-        meant = nearest_decisive(name) if value.strip() else None
-        is_for_one = name.lower().startswith("listener") and meant == "ssl.client.auth"
-        if meant and (is_for_one or meant not in given):  # else that counts, and this one is told as unknown
-            right = f"listener.name.LISTENER.{meant}" if is_for_one else meant
-            raise ConfigError(name, value, f"nobody heeds it; {right} decides who comes in, so write that")
+        intended = closest_access_setting(name) if value.strip() else None
+        is_per_listener = name.lower().startswith("listener") and intended == "ssl.client.auth"
+        # Otherwise the correct name applies, and this one gets a warning.
+        if intended and (is_per_listener or intended not in given):
+            correct = f"listener.name.LISTENER.{intended}" if is_per_listener else intended
+            raise ConfigError(
+                name, value, f"unknown setting, so access would not be restricted; write {correct}"
+            )
         return
     why = refusal(name, value)
     if why is not None:
-        own = kafkas_classes.SERVED.get(setting.name, ())
-        fix = f"remove it, or give {own[0]}" if own else "remove it"
+        supported = kafkas_classes.SERVED.get(setting.name, ())
+        fix = f"remove it, or give {supported[0]}" if supported else "remove it"
         raise ConfigError(name, setting.shown(value), f"it {REFUSALS[why]}; {fix}")
 
 
 def refuse_protection(values: Mapping[str, str], origins: Mapping[str, str]) -> None:
-    """Names all settings at once that ask for protection: who has one of them often has ten. Raises: ConfigError."""
-    asking = [name for name, value in values.items() if refusal(name, value) == "protection"]
-    if len(asking) > 1:
-        told = [origins.get(name, "") for name in asking]
+    """Raise one ConfigError that names all unsupported security settings, because they usually come in groups."""
+    names = [name for name, value in values.items() if refusal(name, value) == "security"]
+    if len(names) > 1:
+        sources = [origins.get(name, "") for name in names]
         first, *others = [
             variable if variable.startswith("KAFKA_") else name
-            for name, variable in zip(asking, told, strict=True)
+            for name, variable in zip(names, sources, strict=True)
         ]
-        fix = f"{first} {REFUSALS['protection']}; remove it, and for the same reason {', '.join(others)}"
-        setting = base_setting(asking[0])
-        value = values[asking[0]]
-        raise ConfigError(asking[0], value if setting is None else setting.shown(value), fix)
+        fix = f"{first} {REFUSALS['security']}; remove it, and for the same reason {', '.join(others)}"
+        setting = base_setting(names[0])
+        value = values[names[0]]
+        raise ConfigError(names[0], value if setting is None else setting.shown(value), fix)
 
 
 def refusal(name: str, value: str) -> str | None:
-    """Why this name must not have this value, as a key of REFUSALS; None: it may."""
+    """Return the key in `REFUSAL_REASONS` that applies to this value, or None if it is allowed."""
     setting = base_setting(name)
     if setting is None or setting.handling != "refused":
         return None
@@ -90,12 +95,12 @@ def refusal(name: str, value: str) -> str | None:
 def served_listeners(
     listeners: str, protocol_map: str, controller_names: Container[str], setting: str = "listeners"
 ) -> tuple[ListenerAddress, ...]:
-    """The listeners to open or to tell: without the quorum's, each with its protocol.
+    """Parse `listeners` or `advertised.listeners`, omitting controller listeners and adding each protocol.
 
-    setting: which of listeners and advertised.listeners the text belongs to. Raises: ConfigError.
+    `setting` is the name to use in a ConfigError.
     """
     protocols = parse_protocol_map("listener.security.protocol.map", protocol_map)
-    served = []
+    parsed = []
     for listener in parse_listeners(setting, listeners):
         if listener.name in controller_names:
             continue
@@ -103,9 +108,9 @@ def served_listeners(
         if protocol is None:
             fix = f"no protocol for {listener.name}; add {listener.name}:PLAINTEXT to listener.security.protocol.map"
             raise ConfigError(setting, listeners, fix)
-        served.append(listener._replace(protocol=protocol))
-    if not served:
+        parsed.append(listener._replace(protocol=protocol))
+    if not parsed:
         raise ConfigError(
             setting, listeners, "only controller listeners; add one for clients, such as PLAINTEXT://:9092"
         )
-    return tuple(served)
+    return tuple(parsed)

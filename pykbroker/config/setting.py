@@ -1,21 +1,20 @@
-"""A setting is one row: its name is Kafka's, its text is ours.
+"""The definitions of settings. Kafka counterpart: ConfigDef.
 
-The tables (`tables/*.py`) are text, one entry of two lines a setting:
+The tables (`tables/*.py`) are text, with two lines per setting:
 
     name | type default [kafka=X] | rule | mode | handling
-        One sentence: what it does here.
+        What the setting does in pykbroker, in our own words.
 
-Text, because four hundred rows must cost nothing until one is asked for: importing a table is loading one string,
-indexing it takes a fraction of a millisecond, and a row becomes a `Setting` at first use. `null` is no default at all,
-`''` the empty one. `kafka=X` marks a default of ours that differs from Kafka's and keeps Kafka's. `*` behind the mode marks
-what Kafka hides from DescribeConfigs.
+They are text so that four hundred rows cost nothing until one is used: importing a table loads one string, indexing it
+takes a fraction of a millisecond, and a row is parsed at first use. `null` means no default, and `''` the empty string.
+`kafka=X` gives Kafka's default where ours differs. A `*` after the mode marks a setting that DescribeConfigs hides.
 
-Handling is what this broker does with the setting:
+The handling is one of:
 
-    used       it acts
-    ignored    it has no effect here; the word after the colon says why, see `REASONS`
-    refused    a value other than Kafka's default ends the start: it asks for what this broker cannot give
-               (mostly protection, and nobody may believe to be protected who is not)
+    used              The setting takes effect.
+    ignored:REASON    The setting has no effect; see `IGNORE_REASONS`.
+    refused:REASON    Any value but Kafka's default stops startup; see `REFUSAL_REASONS`. Most of these are security
+                      settings, which must never be ignored.
 """
 
 from __future__ import annotations
@@ -28,24 +27,25 @@ from pykbroker.config.values import Value
 from pykbroker.text.words import nearest
 
 REASONS = {
-    "runtime": "tunes the threads, buffers or metrics of Kafka's own process, which this one does not have",
-    "joined": "paces work that is done here together with other work, at another setting's pace",
-    "punctual": "paces a search for what is due, and here each event has its own timer",
-    "kraft": "concerns the KRaft quorum, and metadata is in ZooKeeper or the embedded store instead",
-    "zookeeper": "concerns what Kafka does with ZooKeeper, and is not needed or not served here",
-    "preview": "belonged to a preview in Kafka 3.9, and later versions do not have it",
-    "later": "belongs to a feature that is not served yet",
-    "tiered": "concerns tiered storage, which is not served",
-    "java": "chooses among the algorithms of Java, and OpenSSL has its own",
-    "seen": "says what the file itself shows",
-    "security": "tunes Kerberos, or a part of logins and certificates that is done in one fixed way here",
-    "format": "concerns formats or versions that this broker does not choose between",
+    "runtime": "tunes threads, buffers or metrics of Kafka's JVM process that pykbroker does not have",
+    "combined": "schedules work that pykbroker does as part of another task",
+    "timer": "schedules a periodic check, and pykbroker uses a timer for each deadline instead",
+    "fixed": "tunes inter-broker communication, for which pykbroker has fixed values",
+    "kraft": "configures KRaft, and pykbroker's metadata store uses ZooKeeper's protocol instead",
+    "zookeeper": "configures a part of Kafka's ZooKeeper mode that pykbroker does not have",
+    "preview": "enabled or limited a preview in Kafka 3.9, and later releases removed it",
+    "unsupported": "belongs to a feature that pykbroker does not support",
+    "tiered": "configures tiered storage, which pykbroker does not support",
+    "java": "selects a Java algorithm, and pykbroker uses OpenSSL",
+    "detected": "names a file format, which pykbroker detects from the file's content",
+    "security": "tunes Kerberos, or a detail of SASL or TLS that pykbroker does not implement",
+    "format": "selects a format or version, and pykbroker offers no choice there",
 }
 
 REFUSALS = {
-    "tiered": "asks for tiered storage, which is not served",
-    "protection": "asks for protection that is not served",
-    "class": "names a Java class, which this broker cannot load and so cannot obey",
+    "tiered": "requires tiered storage, which is not supported",
+    "security": "requires a security feature that is not supported",
+    "class": "names a Java class, which pykbroker cannot load",
 }
 
 HIDDEN = "[hidden]"
@@ -55,12 +55,13 @@ READ_ONLY = "read-only"
 
 
 class Setting(NamedTuple):
-    """One row of a table.
+    """One row of a table. It is a named tuple because defining a frozen dataclass would add milliseconds to startup.
 
-    default: ours, as text; None when there is none. kafka_default: Kafka's, equal unless the row marks a difference.
-    mode: "read-only", "per-broker" or "cluster-wide" (Kafka's dynamic update modes); of a topic or group: "dynamic".
-    internal: hidden from DescribeConfigs.
-    A named tuple, because a frozen dataclass of this size costs milliseconds to define at start.
+    Attributes:
+        default: pykbroker's default as text, or None.
+        mode: Kafka's update mode ("read-only", "per-broker" or "cluster-wide"), or "dynamic" for a topic or group.
+        reason: Why the setting is ignored or rejected.
+        internal: Whether DescribeConfigs hides the setting.
     """
 
     name: str
@@ -80,11 +81,11 @@ class Setting(NamedTuple):
 
     @property
     def sensitive(self) -> bool:
-        """Its value is never told (Kafka: type PASSWORD)."""
+        """Whether the value is a secret that must never be shown."""
         return self.type == "password"
 
     def shown(self, value: str) -> str:
-        """A value as an error or a log line may show it: secrets are not told."""
+        """Return the value for an error message or a log line, or a placeholder if it is a secret."""
         return HIDDEN if self.sensitive else value
 
     @property
@@ -92,7 +93,7 @@ class Setting(NamedTuple):
         return self.mode != READ_ONLY
 
     def parse(self, text: str) -> Value:
-        """The checked value of `text`. Raises: ValueError: what is wrong and what to give instead."""
+        """Parse and validate a value, or raise a ValueError that says what to write instead."""
         try:
             value = values.parse(self.type, text)
         except ValueError as error:
@@ -101,12 +102,12 @@ class Setting(NamedTuple):
         return value
 
     def canonical(self, text: str) -> str:
-        """`text` as DescribeConfigs prints it: trimmed, `TRUE` as `true`, `1, 2` as `1,2`."""
+        """Return the value as DescribeConfigs prints it: trimmed, `TRUE` as `true`, and `1, 2` as `1,2`."""
         return values.render(self.parse(text)) or ""
 
 
 class Table:
-    """All settings of one kind of resource, in the order of their names."""
+    """The settings of one resource type, sorted by name."""
 
     def __init__(self, *texts: str) -> None:
         self.texts = texts
@@ -128,7 +129,6 @@ class Table:
         return len(self._entries)
 
     def __getitem__(self, name: str) -> Setting:
-        """Raises: KeyError when Kafka has no such setting."""
         setting = self._settings.get(name)
         if setting is None:
             setting = self._settings[name] = _parse_entry(*self._entries[name])
@@ -140,26 +140,27 @@ class Table:
     def rows(self) -> Iterator[Setting]:
         return (self[name] for name in self._entries)
 
-    def with_rows_of(self, broker: Table, behind: Mapping[str, str]) -> Table:
-        """Of a topic or group, whose settings mostly say what one of its broker says, too: name here -> name there. What has
-        a row here already keeps that.
+    def with_rows_of(self, broker: Table, synonyms: Mapping[str, str]) -> Table:
+        """Return this table extended with copies of broker settings, for a topic or group.
+
+        `synonyms` maps each new name to its broker setting. A name that already has a row here keeps it.
         """
         rows = []
-        for name, known in behind.items():
+        for name, broker_name in synonyms.items():
             if name not in self:
-                row, doc = broker._entries[known]
+                row, doc = broker._entries[broker_name]
                 _, typed, rule, mode, handling = row.split("|")
                 rows += [f"{name} |{typed}|{rule}| dynamic{'*' * mode.count('*')} |{handling}", doc]
         return Table(*self.texts, "\n".join(rows))
 
     def nearest(self, name: str) -> str | None:
-        """The known name that looks most like `name`, for a hint; None when none does."""
+        """Return the known name that is most similar to `name`, if any, for a hint."""
         return nearest(name, self._entries, 0.7)
 
 
 def _parse_entry(row: str, doc: str) -> Setting:
     name, typed, rule, mode, handling = (part.strip() for part in row.split("|"))
-    typed, _, kafkas = typed.partition(" kafka=")
+    typed, _, kafka_text = typed.partition(" kafka=")
     kind, _, default_text = typed.partition(" ")
     default = _default(default_text.strip())
     handling, _, why = handling.partition(":")
@@ -167,7 +168,7 @@ def _parse_entry(row: str, doc: str) -> Setting:
         name=name,
         type=kind,
         default=default,
-        kafka_default=_default(kafkas.strip()) if kafkas else default,
+        kafka_default=_default(kafka_text.strip()) if kafka_text else default,
         rule=rule,
         mode=mode.rstrip("*"),
         handling=handling,

@@ -1,4 +1,4 @@
-"""What is told of the settings at start: one line for all that is ignored, a few notes, a warning for each unknown name."""
+"""The log lines about settings at startup: a summary of the ignored ones, a few notes, and warnings about unknown names."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 JAAS = "sasl.jaas.config"
 
 INJECTED = ("KAFKA_SERVICE_", "KAFKA_PORT")
-"""How variables begin that Kubernetes gives to every container beside a service called "kafka"."""
+"""The prefixes of the variables that Kubernetes injects into every container if there is a service named "kafka"."""
 
 
 _REPLACED = {
@@ -26,11 +26,11 @@ _REPLACED = {
     "advertised.port": "advertised.listeners",
     "advertised.host.name": "advertised.listeners",
 }
-"""Settings that old files have still."""
+"""Settings that Kafka 3.0 removed, with their replacements."""
 
 
 class Notes(NamedTuple):
-    """summary: one line, or None. lines: notes. warnings: unknown names. details: for the debug level."""
+    """The lines to log. `summary` and `lines` are logged at INFO level, and `details` at DEBUG level."""
 
     summary: str | None
     lines: tuple[str, ...]
@@ -38,7 +38,6 @@ class Notes(NamedTuple):
     details: tuple[str, ...]
 
     def log(self, logger: Logger) -> None:
-        """Tells all of it at the level where it belongs."""
         for warning in self.warnings:
             logger.warning("%s", warning)
         for line in self.lines:
@@ -50,12 +49,17 @@ class Notes(NamedTuple):
 
 
 def collect(
-    values: Mapping[str, str], origins: Mapping[str, str], skipped: Sequence[str], unopened: Sequence[str]
+    values: Mapping[str, str],
+    origins: Mapping[str, str],
+    skipped: Sequence[str],
+    controller_listeners: Sequence[str],
 ) -> Notes:
-    """The notes on settings that loaded.
+    """Return the log lines for settings that loaded successfully.
 
-    values: name -> text as merged. origins: name -> where from. skipped: KAFKA_* variables that are no settings.
-    unopened: names of listeners that belong to a quorum.
+    Args:
+        origins: The file, variable or option that set each value.
+        skipped: The KAFKA_* variables that are not settings.
+        controller_listeners: The names of the node's controller listeners.
     """
     ignored: list[str] = []
     for name in sorted(values):
@@ -63,38 +67,42 @@ def collect(
         if setting is None:
             if name.startswith(FOREIGN_PREFIXES) and not name.startswith("config.providers."):
                 ignored.append(name)
-        elif values[name] in SERVED.get(setting.name, ()) or setting.why == "seen":
-            continue  # what it asks for is done anyway
+        elif values[name] in SERVED.get(setting.name, ()) or setting.why == "detected":
+            continue  # pykbroker already behaves as this value asks.
         elif setting.handling != "used" or (name != setting.name and not is_read_per_listener(setting.name)):
             ignored.append(name)
     lines = []
-    acting = set(origins.values())  # KAFKA_OPTS may name a JAAS file
-    told = [variable for variable in skipped if not variable.startswith(INJECTED) and variable not in acting]
-    if told:
+    effective = set(origins.values())  # KAFKA_OPTS has an effect if it names a JAAS file.
+    reported = [
+        variable for variable in skipped if not variable.startswith(INJECTED) and variable not in effective
+    ]
+    if reported:
         lines.append(
-            f"for Kafka's Java process or other programs, and without effect here: {', '.join(told)}"
+            f"Ignoring environment variables for Kafka's JVM or other programs: {', '.join(reported)}"
         )
     if values.get(SUPER_USERS) and not values.get(CLASS):
-        lines.append(f"everybody may do what {SUPER_USERS} may: there is no {CLASS}")
+        lines.append(f"{SUPER_USERS} has no effect without {CLASS}: every client may do everything")
     if JAAS in values:
         from pykbroker.config.jaas import unread_file
 
         if (missing := unread_file(values[JAAS])) is not None:
             path, reason = missing
-            lines.append(f"{origins.get(JAAS)} names {path} for logins: {reason}")
-    if unopened:
-        lines.append(f"listener {', '.join(unopened)} is for a quorum, and not for clients")
-    details = [f"setting {name} is ignored: {_why(name)}" for name in ignored]
-    details += [f"{variable} is no setting and is skipped" for variable in skipped]
+            lines.append(f"Cannot use the JAAS file {path} (from {origins.get(JAAS)}): {reason}")
+    if controller_listeners:
+        lines.append(
+            f"Listener {', '.join(controller_listeners)} is a controller listener, and does not accept clients"
+        )
+    details = [f"Ignoring {name}: {_ignore_reason(name)}" for name in ignored]
+    details += [f"Ignoring {variable}: it is not a setting" for variable in skipped]
     return Notes(_summary(ignored), tuple(lines), tuple(unknown_names(values, origins)), tuple(details))
 
 
 def unknown_names(
     values: Mapping[str, str], origins: Mapping[str, str] = {}, outcome: str = " and is ignored"
 ) -> list[str]:
-    """A warning for each name that is no setting. outcome: what comes of that."""
+    """Return a warning for each unknown name. `outcome` is the part of the sentence that says what happens to it."""
     return [
-        _unknown(name, origins.get(name), outcome)
+        _unknown_warning(name, origins.get(name), outcome)
         for name in sorted(values)
         if base_setting(name) is None and not name.startswith(FOREIGN_PREFIXES)
     ]
@@ -104,24 +112,24 @@ def _summary(ignored: Sequence[str]) -> str | None:
     if not ignored:
         return None
     count = "1 setting has" if len(ignored) == 1 else f"{len(ignored)} settings have"
-    return f"{count} no effect here (--log-level debug names them)"
+    return f"{count} no effect here (--log-level debug lists them)"
 
 
-def _why(name: str) -> str:
+def _ignore_reason(name: str) -> str:
     setting = base_setting(name)
     if setting is None:
         return "it belongs to a plug-in"
     if setting.handling == "refused":
         return "it has Kafka's default value"
     if name != setting.name:
-        return "it is for one listener, and counts only for all"
+        return "it cannot be set for a single listener"
     return f"it {REASONS[setting.why]}"
 
 
-def _unknown(name: str, origin: str | None, outcome: str) -> str:
+def _unknown_warning(name: str, origin: str | None, outcome: str) -> str:
     where = f" (from {origin})" if origin else ""
     near = BROKER.nearest(name) or PLUG_INS.nearest(name)
     hint = f"; nearest: {near}" if near else ""
     if name in _REPLACED:
-        hint = f": since Kafka 3.0 {_REPLACED[name]} says it, as in PLAINTEXT://localhost:9092"
-    return f"{name}{where} is not a setting of Kafka's{outcome}{hint}"
+        hint = f": Kafka 3.0 replaced it with {_REPLACED[name]}, such as PLAINTEXT://localhost:9092"
+    return f"{name}{where} is not a setting{outcome}{hint}"

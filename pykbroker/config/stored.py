@@ -1,7 +1,7 @@
-"""Configurations of topics and groups as they stand in the store, where another version or tool may have written them.
+"""Tolerant reading of stored topic and group configs, which another version or tool may have written.
 
-A value that cannot be read is ignored, and the default holds. Not where the default deletes records that were to stay: until
-somebody sets it anew, a topic that was to keep them for a year keeps them, and one that was to be compacted is left alone.
+An invalid value is ignored and the default applies, unless the default could delete records that should be kept. A
+topic with an invalid retention limit or cleanup policy keeps its records until the setting is corrected.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from pykbroker.program_log import get_logger
 logger = get_logger(__name__)
 
 KEEPS_ALL: Mapping[str, str] = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
-"""With these settings no record of a topic is ever deleted."""
+"""The settings with which a topic never deletes a record."""
 
 
 def readable(entity: str, table: Table, config: Mapping[str, str]) -> dict[str, str]:
-    """Without the values that cannot be read: one error line names each. Names that the table does not know stay.
+    """Return the config without its invalid values, and log an error for each. Unknown names are kept.
 
-    Where one of them says what is deleted, nothing is.
+    An invalid retention limit becomes unlimited, and an invalid cleanup policy disables all deletion.
     """
     kept = {}
-    instead: dict[str, str] = {}
+    fallbacks: dict[str, str] = {}
     for name, value in config.items():
         setting = table.get(name)
         try:
@@ -31,9 +31,9 @@ def readable(entity: str, table: Table, config: Mapping[str, str]) -> dict[str, 
                 setting.parse(value)
             kept[name] = value
         except ValueError as error:
-            logger.error("%s: the stored setting %s=%s is ignored: %s", entity, name, value, error)
+            logger.error("Ignoring the stored setting %s=%s of %s: %s", name, value, entity, error)
             if name == "cleanup.policy":
-                instead |= KEEPS_ALL
+                fallbacks |= KEEPS_ALL
             elif name in KEEPS_ALL:
-                instead[name] = KEEPS_ALL[name]
-    return kept | instead
+                fallbacks[name] = KEEPS_ALL[name]
+    return kept | fallbacks

@@ -1,7 +1,8 @@
-"""The settings of a topic: its own overrides before its broker's, checked, described, and typed for its logs.
+"""Resolution, validation and description of topic settings. Kafka counterpart: LogConfig.
 
-Most topic settings have a broker setting that stands behind them, under another name: retention.ms comes from
-log.retention.ms, or .minutes, or .hours. `SYNONYMS` is that map (Kafka: ServerTopicConfigSynonyms).
+A topic's own values override the broker's. Most topic settings default to a broker setting with another name:
+retention.ms defaults to log.retention.ms, .minutes or .hours. `SYNONYMS` is that map (Kafka's
+ServerTopicConfigSynonyms).
 """
 
 from __future__ import annotations
@@ -53,40 +54,40 @@ SYNONYMS = {
     "segment.ms": "log.roll.ms",
     "unclean.leader.election.enable": "unclean.leader.election.enable",
 }
-"""Topic setting -> the broker setting behind it. The others have none."""
+"""The broker setting that provides each topic setting's default. Other topic settings have none."""
 
 TOPIC = Table(topic.ROWS).with_rows_of(BROKER, SYNONYMS)
 """Every topic setting of Kafka 3.9.2 and 4.4.0."""
 
 FOR_ALL_TOPICS = {"validate_all_records": "pykbroker.validate.all.records"}
-"""Field of TopicSettings -> the broker setting that it is, where no topic may have its own."""
+"""The fields of TopicSettings that topics cannot override, with their broker settings."""
 
-_IN_FAMILY = {"retention.ms", "segment.ms", "segment.jitter.ms", "flush.ms"}
+_WITH_UNIT_SYNONYMS = {"retention.ms", "segment.ms", "segment.jitter.ms", "flush.ms"}
 
 
 def topic_value(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Value:
-    """The value in force of one topic setting. Raises: KeyError when Kafka has no such setting."""
+    """Return the effective value of a topic setting. Raise KeyError for an unknown name."""
     setting = TOPIC[name]
     if name in overrides:
         return setting.parse(overrides[name])
     synonym = SYNONYMS.get(name)
     if synonym is None:
         return None if setting.default is None else setting.parse(setting.default)
-    if name in _IN_FAMILY:
+    if name in _WITH_UNIT_SYNONYMS:
         value = broker.family_ms(synonym)
         return value if value is not None else setting.parse(setting.default or "")
     return broker.parsed(synonym)
 
 
 def resolve(broker: BrokerConfig, overrides: Mapping[str, str]) -> TopicSettings:
-    """What the logs of a topic with these overrides are to know."""
+    """Return the effective settings of a topic with these overrides."""
     values: dict[str, Any] = {}
     for field in TopicSettings.__dataclass_fields__:
-        behind = FOR_ALL_TOPICS.get(field)
-        if behind is None:
+        broker_name = FOR_ALL_TOPICS.get(field)
+        if broker_name is None:
             value = topic_value(broker, overrides, field.replace("_", "."))
         else:
-            value = broker.parsed(behind)
+            value = broker.parsed(broker_name)
         values[field] = tuple(value) if isinstance(value, list) else value
     if "internal.segment.bytes" in overrides:
         values["segment_bytes"] = topic_value(broker, overrides, "internal.segment.bytes")
@@ -96,7 +97,7 @@ def resolve(broker: BrokerConfig, overrides: Mapping[str, str]) -> TopicSettings
 def describe_topic(
     broker: BrokerConfig, overrides: Mapping[str, str], names: Iterable[str] | None = None
 ) -> list[Described]:
-    """DescribeConfigs of a topic. names: None or empty for all; unknown ones are left out."""
+    """Return a topic's DescribeConfigs entries: all of them, or those in `names` if that is not empty."""
     known = broker.behavior.topic_settings
     return [
         _describe(broker, overrides, name)
@@ -107,14 +108,14 @@ def describe_topic(
 
 def _describe(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
     if name in overrides:
-        return _described(broker, overrides, name)
+        return _build_entry(broker, overrides, name)
     row = broker.topic_rows.get(name)
     if row is None:
-        row = broker.topic_rows[name] = _described(broker, overrides, name)
+        row = broker.topic_rows[name] = _build_entry(broker, overrides, name)
     return row
 
 
-def _described(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
+def _build_entry(broker: BrokerConfig, overrides: Mapping[str, str], name: str) -> Described:
     setting = TOPIC[name]
     value = render(topic_value(broker, overrides, name))
     synonyms = broker.synonyms(SYNONYMS[name]) if name in SYNONYMS else ()
@@ -132,14 +133,14 @@ def _described(broker: BrokerConfig, overrides: Mapping[str, str], name: str) ->
     )
 
 
-# --- what CreateTopics and AlterConfigs may set ------------------------------------------------------------------
+# --- validation for CreateTopics and AlterConfigs
 
 
 def checked_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -> dict[str, str]:
-    """The overrides of a topic as they are stored.
+    """Validate a topic's overrides and return them for storage.
 
-    Raises: ApiError INVALID_CONFIG: a name that is not a topic setting, null, a value that does not parse or fit, or
-    values that contradict each other.
+    Raises:
+        ApiError: INVALID_CONFIG for an unknown name, a null, an invalid value, or values that contradict each other.
     """
     overrides = without_nulls("topic", configs)
     known = broker.behavior.topic_settings
@@ -147,17 +148,17 @@ def checked_overrides(broker: BrokerConfig, configs: Mapping[str, str | None]) -
         check_override(name, value)
         if known is not None and name not in known and not TOPIC[name].internal:
             raise invalid(f"Unknown topic config name: {name} ({broker.release} does not have it)")
-    least = topic_value(broker, overrides, "min.compaction.lag.ms")
-    most = topic_value(broker, overrides, "max.compaction.lag.ms")
-    assert isinstance(least, int)
-    assert isinstance(most, int)
-    if least > most:
-        raise invalid(f"min.compaction.lag.ms ({least}) is above max.compaction.lag.ms ({most})")
+    min_lag = topic_value(broker, overrides, "min.compaction.lag.ms")
+    max_lag = topic_value(broker, overrides, "max.compaction.lag.ms")
+    assert isinstance(min_lag, int)
+    assert isinstance(max_lag, int)
+    if min_lag > max_lag:
+        raise invalid(f"min.compaction.lag.ms ({min_lag}) is above max.compaction.lag.ms ({max_lag})")
     return overrides
 
 
 def check_override(name: str, value: str) -> None:
-    """One name and value. Raises: ApiError INVALID_CONFIG."""
+    """Validate one override, or raise ApiError with INVALID_CONFIG."""
     parsed = parsed_override("topic", TOPIC, name, value)
     if name == "remote.storage.enable" and parsed:
         raise invalid("remote.storage.enable=true: this broker has no tiered storage")

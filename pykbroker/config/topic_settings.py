@@ -1,15 +1,15 @@
-"""What a log needs to know of its topic's settings, typed and frozen; a change of settings makes a new value.
+"""The effective settings of a topic, as an immutable typed value. Kafka counterpart: LogConfig.
 
-The defaults are Kafka 4's. Which broker setting stands behind which topic setting is decided where they are resolved,
-not here.
+The defaults are those of Kafka 4. `config.topic` resolves the values from the topic's overrides and the broker's
+settings.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-NEVER = (1 << 63) - 1  # Kafka's Long.MAX_VALUE: no bound
-ANY_SIZE = (1 << 31) - 9  # the longest array of Java
+NEVER = (1 << 63) - 1  # Long.MAX_VALUE, which means no limit.
+ANY_SIZE = (1 << 31) - 9  # The size of the largest Java array.
 
 CREATE_TIME = "CreateTime"
 LOG_APPEND_TIME = "LogAppendTime"
@@ -17,24 +17,24 @@ LOG_APPEND_TIME = "LogAppendTime"
 
 @dataclass(frozen=True, slots=True)
 class TopicSettings:
-    """The settings of one topic as its logs use them. Field names are Kafka's, with `_` for `.`, but for the last."""
+    """The settings of one topic. Each field but the last is named after Kafka's setting, with `_` for `.`."""
 
     segment_bytes: int = 1 << 30
     segment_ms: int = 7 * 24 * 60 * 60 * 1000
     segment_jitter_ms: int = 0
     segment_index_bytes: int = 10 * 1024 * 1024
     index_interval_bytes: int = 4096
-    max_message_bytes: int = 1024 * 1024 + 12  # of a whole batch
-    max_decompressed_message_bytes: int = ANY_SIZE  # of one record of a compressed batch
+    max_message_bytes: int = 1024 * 1024 + 12  # The limit for a whole batch.
+    max_decompressed_message_bytes: int = ANY_SIZE  # The limit for one record in a compressed batch.
     message_timestamp_type: str = CREATE_TIME
     message_timestamp_before_max_ms: int = NEVER
-    message_timestamp_after_max_ms: int = 60 * 60 * 1000  # KIP-1030; NEVER before Kafka 4
+    message_timestamp_after_max_ms: int = 60 * 60 * 1000  # KIP-1030; unlimited before Kafka 4.
     compression_type: str = "producer"  # or uncompressed, gzip, snappy, lz4, zstd
     compression_gzip_level: int = -1
     compression_lz4_level: int = 9
     compression_zstd_level: int = 3
     cleanup_policy: tuple[str, ...] = ("delete",)
-    retention_ms: int = 7 * 24 * 60 * 60 * 1000  # -1: no bound
+    retention_ms: int = 7 * 24 * 60 * 60 * 1000  # -1 means no limit.
     retention_bytes: int = -1
     delete_retention_ms: int = 24 * 60 * 60 * 1000
     min_cleanable_dirty_ratio: float = 0.5
@@ -50,7 +50,7 @@ class TopicSettings:
     leader_replication_throttled_replicas: tuple[str, ...] = ()  # "partition:broker", or "*" for all
     follower_replication_throttled_replicas: tuple[str, ...] = ()
     errors_deadletterqueue_group_enable: bool = False
-    validate_all_records: bool = False  # of the broker: pykbroker.validate.all.records
+    validate_all_records: bool = False  # The broker setting pykbroker.validate.all.records.
 
     @property
     def is_compacted(self) -> bool:
@@ -58,7 +58,7 @@ class TopicSettings:
 
     @property
     def largest_batch_bytes(self) -> int:
-        """A batch has to fit into a segment, too."""
+        """The maximum size of a batch, which must also fit in a segment."""
         return min(self.max_message_bytes, self.segment_bytes)
 
     @property

@@ -1,14 +1,18 @@
-"""Text to value and back, as Kafka does it: a setting's type, its rule, and how DescribeConfigs prints the value.
+"""Parsing, validation and formatting of setting values, as Kafka's ConfigDef does them.
 
-A rule is written in the table as text, so that a row stays one line and the docs print it as it is:
+A rule is written as text, so that a table row fits on one line and the docs can print it:
 
-    >=1            a least value                    0..9           a range, both ends included
-    1..9 or -1     a range and one extra value      one of a, b    exactly one of these words
-    any of a, b    a list of some of these words    not empty      text or list with something in it
-    any case of a, b   one of these words, in capitals or not
-    replicas       `partition:broker,...` or `*`    duration       latest, earliest or by_duration:P...
+    >=1                a minimum
+    0..9               a range, including both ends
+    1..9 or -1         a range and one extra value
+    one of a, b        one of these words
+    any case of a, b   one of these words, in any case
+    any of a, b        a list of some of these words
+    not empty          a non-empty string or list
+    replicas           `partition:broker,...` or `*`
+    duration           latest, earliest or by_duration:P...
 
-Java's numbers are narrower than Python's: no `1_000`, no surrounding words, and a width per type.
+Numbers follow Java: `1_000` is invalid, and each integer type has a fixed width.
 """
 
 from __future__ import annotations
@@ -19,23 +23,22 @@ Value = bool | int | float | str | list[str] | None
 
 
 class TypedValues:
-    """Settings by their names, read as the types that they have. Raises: KeyError, TypeError (both are bugs)."""
+    """Typed accessors for settings. An unknown name raises KeyError and a wrong type TypeError; both are bugs."""
 
     __slots__ = ()
 
     def parsed(self, name: str) -> Value:
-        """The value in force; None when there is none."""
+        """Return the effective value, or None if there is none."""
         raise NotImplementedError
 
     def integer(self, name: str) -> int:
-        """Of type int, short or long, and with a value."""
+        """Return an int, short or long setting, which must have a value."""
         value = self.parsed(name)
         if isinstance(value, int):
             return value
         raise TypeError(f"{name} is {value!r}, not an integer")
 
     def number(self, name: str) -> float:
-        """Of type double."""
         value = self.parsed(name)
         if isinstance(value, float):
             return value
@@ -48,14 +51,14 @@ class TypedValues:
         raise TypeError(f"{name} is {value!r}, not a boolean")
 
     def text(self, name: str) -> str | None:
-        """Of type string, class or password; None when it has no value."""
+        """Return a string, class or password setting, or None if it has no value."""
         value = self.parsed(name)
         if value is None or isinstance(value, str):
             return value
-        raise TypeError(f"{name} is {value!r}, not a text")
+        raise TypeError(f"{name} is {value!r}, not a string")
 
     def listing(self, name: str) -> list[str]:
-        """Of type list; empty when it has no value."""
+        """Return a list setting, which is empty if it has no value."""
         value = self.parsed(name)
         if value is None or isinstance(value, list):
             return value or []
@@ -73,16 +76,13 @@ TYPE_CODES = {
     "class": 8,
     "password": 9,
 }
-"""Type as in DescribeConfigs version 3 and later (Kafka: DescribeConfigsResponse.ConfigType); 0 is unknown."""
+"""The type codes of DescribeConfigs v3 and later (Kafka's DescribeConfigsResponse.ConfigType). 0 means unknown."""
 
 _WIDTH_BITS = {"short": 16, "int": 32, "long": 64}
 
 
 def parse(kind: str, text: str) -> Value:
-    """The value of `text`, a setting of type `kind`.
-
-    Raises: ValueError with what is wrong, in words that can follow "name=value: ".
-    """
+    """Parse a value of type `kind`, or raise a ValueError whose message can follow "name=value: "."""
     text = text.strip()
     if kind in _WIDTH_BITS:
         return _parse_integer(text, _WIDTH_BITS[kind])
@@ -90,7 +90,7 @@ def parse(kind: str, text: str) -> Value:
         return yes_or_no(text)
     if kind == "double":
         try:
-            if text.strip("+-.0123456789eE"):  # float() takes more: 1_0, inf, nan
+            if text.strip("+-.0123456789eE"):  # float() also accepts 1_0, inf and nan.
                 raise ValueError
             return float(text)
         except ValueError:
@@ -104,16 +104,16 @@ def _parse_integer(text: str, bits: int) -> int:
     digits = text[1:] if text[:1] in ("+", "-") else text
     if not (digits.isascii() and digits.isdigit()):
         raise ValueError("not a whole number")
-    if len(digits) > 40:  # int() of a huge text is slow and would itself refuse
-        raise ValueError(f"does not fit {bits} bits")
+    if len(digits) > 40:  # int() is slow for huge input, and has a limit of its own.
+        raise ValueError(f"does not fit in {bits} bits")
     number = int(text)
     if not -(1 << bits - 1) <= number < 1 << bits - 1:
-        raise ValueError(f"does not fit {bits} bits")
+        raise ValueError(f"does not fit in {bits} bits")
     return number
 
 
 def render(value: Value) -> str | None:
-    """The text of a value as Kafka prints it; None stays None."""
+    """Format a value as Kafka prints it. None stays None."""
     if value is None or isinstance(value, str):
         return value
     if isinstance(value, bool):
@@ -126,12 +126,12 @@ def render(value: Value) -> str | None:
 
 
 def _java_double(value: float) -> str:
-    """Double.toString: plain between 1e-3 and 1e7, else one digit, a point, and E with the exponent."""
+    """Format like Java's Double.toString: plain from 1e-3 to below 1e7, and otherwise in scientific notation."""
     if value == 0 or 1e-3 <= abs(value) < 1e7:
         return repr(value)
     if value != value or value in (float("inf"), float("-inf")):
         return {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}[repr(value)]
-    from decimal import Decimal  # rare, so it is imported here
+    from decimal import Decimal  # Rarely needed.
 
     is_negative, digits, exponent = Decimal(repr(value)).normalize().as_tuple()
     first, *rest = map(str, digits)
@@ -142,7 +142,7 @@ def _java_double(value: float) -> str:
 
 
 def _match(pattern: str, text: str) -> tuple[str | None, ...] | None:
-    """The groups of a full match. Patterns are compiled at first use: at import they would cost the start 3 ms."""
+    """Return the groups of a full match. Compiling the patterns at import would add 3 ms to startup."""
     import re
 
     found = re.fullmatch(pattern, text)
@@ -154,7 +154,7 @@ _DURATION = r"by_duration:(?i:P(?=[\dT])(?:\d+D)?(?:T(?=\d)(?:\d+H)?(?:\d+M)?(?:
 
 
 def _range(rule: str) -> tuple[float, float, int | None] | None:
-    """The bounds of `1..9` or `1..9 or -1`; None for other rules."""
+    """Return the bounds and the extra value of `1..9` or `1..9 or -1`, or None for any other rule."""
     low, dots, rest = rule.partition("..")
     if not dots:
         return None
@@ -163,7 +163,7 @@ def _range(rule: str) -> tuple[float, float, int | None] | None:
 
 
 def check(rule: str, value: Value) -> None:
-    """Holds a parsed value against the rule of its row. Raises: ValueError with what to give instead."""
+    """Validate a parsed value against a rule, or raise a ValueError that says what to write instead."""
     if not rule:
         return
     if rule.startswith(">="):
@@ -182,16 +182,16 @@ def _check_words(rule: str, value: Value) -> None:
     words = [word.strip() for word in rule.partition(" of ")[2].split(",")]
     if rule.startswith("any case of "):
         if str(value).lower() not in words:
-            raise ValueError(f"not known; give {describe(rule)}")
+            raise ValueError(f"unknown value; give {describe(rule)}")
     elif rule.startswith("one of "):
         if value not in words:
-            raise ValueError(f"not known; give {describe(rule)}")
+            raise ValueError(f"unknown value; give {describe(rule)}")
     elif rule.startswith("any of "):
         assert isinstance(value, list)
-        if strange := [part for part in value if part not in words]:
-            raise ValueError(f"{strange[0]!r} is not known; give {describe(rule)}")
+        if unknown := [part for part in value if part not in words]:
+            raise ValueError(f"unknown value {unknown[0]!r}; give {describe(rule)}")
         if len(set(value)) != len(value):
-            raise ValueError("the same word twice; give each once")
+            raise ValueError("duplicate value; give each once")
     elif rule == "not empty":
         if not value or value == [""]:
             raise ValueError("empty; give a value or leave the setting out")
@@ -203,11 +203,11 @@ def _check_words(rule: str, value: Value) -> None:
     else:
         assert rule == "duration", rule
         if value not in ("latest", "earliest") and _match(_DURATION, str(value)) is None:
-            raise ValueError("not known; give latest, earliest or by_duration:PnDTnHnMn.nS")
+            raise ValueError("unknown value; give latest, earliest or by_duration:PnDTnHnMn.nS")
 
 
 def describe(rule: str) -> str:
-    """A rule in words, as "give ..." and the docs say it."""
+    """Describe a rule in words, for error messages and the docs."""
     if rule.startswith(">="):
         return f"{rule[2:]} or more"
     if ".." in rule:
@@ -220,9 +220,9 @@ def describe(rule: str) -> str:
 
 
 def expected(kind: str, rule: str) -> str:
-    """What a value of this type and rule looks like: the fix in an error line."""
+    """Describe the valid values of a type and rule, for error messages."""
     if rule:
         return describe(rule)
     if kind in _WIDTH_BITS:
         return "a whole number"
-    return {"boolean": "true or false", "double": "a number such as 0.5"}.get(kind, "a text")
+    return {"boolean": "true or false", "double": "a number such as 0.5"}.get(kind, "a string")

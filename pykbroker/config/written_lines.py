@@ -1,7 +1,7 @@
-"""Lines of a server.properties, each with the variable behind it.
+"""Lines of a generated server.properties, each with the environment variable that it comes from.
 
-Start scripts copy a variable as it is, so its backslashes are those of the file: of two, Kafka reads one. Only its line ends
-are not. In the file they would end the setting, and what follows would be lost without a word.
+The images' start scripts copy a variable into the file verbatim, so its backslashes are escapes: Kafka reads two as
+one. Only line breaks are treated differently here. In the file they would end the setting and silently lose the rest.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ESCAPES = {"\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\f": "\\f"}
 
 
 class Line(NamedTuple):
-    """text: as it stands behind the equals sign, with its escapes."""
+    """One setting. `text` is the part after the equals sign, still escaped."""
 
     name: str
     text: str
@@ -28,36 +28,33 @@ class Line(NamedTuple):
 
 
 def copied(name: str, value: str, variable: str) -> Line:
-    """What a start script copies. A backslash at the end of a line goes on with the next one, as in the file."""
+    """Return the line that a start script would copy. A backslash before a line break continues the line, as in the file."""
     value = value.strip("\r\n")
     if "\n" in value or "\r" in value:
-        value = re.sub(LINE_END, _on_one_line, value)
+        value = re.sub(LINE_END, _escape_line_end, value)
     return Line(name, value, variable)
 
 
-def _on_one_line(end: re.Match[str]) -> str:
+def _escape_line_end(end: re.Match[str]) -> str:
     backslashes = end[1]
     return end[0] if len(backslashes) % 2 else f"{backslashes}\\n"
 
 
 def meant(name: str, value: str, variable: str) -> Line:
-    """What is read as exactly this value."""
-    return Line(name, "".join(ESCAPES.get(sign, sign) for sign in value), variable)
+    """Return a line that parses to exactly `value`."""
+    return Line(name, "".join(ESCAPES.get(char, char) for char in value), variable)
 
 
 def read(lines: Iterable[Line]) -> tuple[dict[str, str], dict[str, str]]:
-    """As such a file is read, so of a name given twice the last wins: name -> value, and name -> variable.
-
-    Raises: ConfigError.
-    """
-    from pykbroker.config.properties import parse_properties  # only who has variables pays for it
+    """Parse the lines, and return the value and the variable of each setting. The last line for a name wins."""
+    from pykbroker.config.properties import parse_properties  # Not needed without environment variables.
 
     values, variables = {}, {}
     for line in lines:
         try:
             (value,) = parse_properties(f"value={line.text}").values()
         except ValueError as error:
-            fix = f"{error}; write a backslash as two, as in a server.properties"
+            fix = f"{error}; write each backslash twice, as in a server.properties"
             raise ConfigError(line.name, "[hidden]", f"{fix} (from {line.variable})") from None
         values[line.name], variables[line.name] = value, line.variable
     return values, variables

@@ -340,12 +340,12 @@ OWN_CHECK = "listener.name.ext.oauthbearer.sasl.server.callback.handler.class"
             ("listener.name.ext.max.connections", 0, "many"),
             "Invalid value many for configuration listener.",
         ),
-        ("0", ("max.connections", 0, "0"), "nobody could connect"),
-        ("0", ("max.connections.per.ip", 0, "0"), "nobody could connect"),
+        ("0", ("max.connections", 0, "0"), "no client could connect"),
+        ("0", ("max.connections.per.ip", 0, "0"), "no client could connect"),
         ("0", ("max.connections.per.ip.overrides", 0, "garbage"), "'garbage' is not HOST:COUNT"),
-        ("0", ("max.connections.per.ip.overrides", 0, "127.0.0.1:0"), "nobody on this machine could connect"),
+        ("0", ("max.connections.per.ip.overrides", 0, "127.0.0.1:0"), "no local client could connect"),
         ("0", ("log.cleaner.io.max.bytes.per.second", 0, "0"), "compaction would never end"),
-        ("0", ("log.cleaner.threads", 0, "1000"), "1 MiB or less for each of log.cleaner.threads"),
+        ("0", ("log.cleaner.threads", 0, "1000"), "more than 1 MiB for each of log.cleaner.threads"),
     ],
 )
 async def test_refused_changes_of_brokers(

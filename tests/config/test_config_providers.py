@@ -17,7 +17,7 @@ SETTINGS = [
 ]
 
 
-def test_each_kind_fills_in(tmp_path: Path) -> None:
+def test_each_provider_resolves_placeholders(tmp_path: Path) -> None:
     (tmp_path / "kafka.properties").write_text("key=hunter2\nparts = 7\n")
     (tmp_path / "word").write_text("hunter3")
     found = load(
@@ -42,15 +42,15 @@ def test_each_kind_fills_in(tmp_path: Path) -> None:
     [
         ("${file:/nowhere/kafka.properties:key}", "/nowhere/kafka.properties: No such file"),
         ("${dir:/nowhere:word}", "/nowhere/word: No such file"),
-        ("${env:NOBODY}", "nothing of that name is there"),
+        ("${env:NOBODY}", "has no value for this key"),
     ],
 )
-def test_what_is_not_there_is_named(value: str, why: str) -> None:
+def test_missing_value_is_reported(value: str, why: str) -> None:
     with pytest.raises(StartError, match=why):
         load(environ={}, sets=[*SETTINGS, f"ssl.key.password={value}"])
 
 
-def test_only_what_is_allowed_is_looked_at(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_allowlists_are_enforced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "word").write_text("hunter2")
     monkeypatch.chdir(tmp_path)  # what stands behind the last comma is no folder
     allowed = [
@@ -59,7 +59,7 @@ def test_only_what_is_allowed_is_looked_at(tmp_path: Path, monkeypatch: pytest.M
     ]
     for value, why in (
         (f"${{dir:{tmp_path}:word}}", "allowed.paths"),
-        ("${env:WORD}", "nothing of that name"),
+        ("${env:WORD}", "has no value for this key"),
     ):
         with pytest.raises(ConfigError, match=why):
             load(environ={"WORD": "x"}, sets=[*SETTINGS, *allowed, f"ssl.key.password={value}"])
@@ -70,7 +70,7 @@ def test_other_classes_cannot_be_loaded() -> None:
         load(environ={}, sets=["config.providers=vault", "config.providers.vault.class=com.example.Vault"])
 
 
-def test_paths_may_stand_elsewhere(tmp_path: Path) -> None:
+def test_paths_can_come_from_a_provider(tmp_path: Path) -> None:
     (tmp_path / "kafka.properties").write_text('store="/certs/broker.p12"\n')
     store = f"ssl.keystore.location=${{file:{tmp_path}/kafka.properties:store}}"
     found = load(
@@ -80,6 +80,6 @@ def test_paths_may_stand_elsewhere(tmp_path: Path) -> None:
     assert found.paths.log_dirs == (f"{tmp_path}/a", f"{tmp_path}/b")
 
 
-def test_a_path_that_no_provider_fills_makes_no_folder() -> None:
+def test_unresolved_placeholder_in_a_path_is_rejected() -> None:
     with pytest.raises(ConfigError, match="could not be expanded"):
         load(environ={}, sets=["log.dirs=${env:DATA}/a"])

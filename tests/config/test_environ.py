@@ -37,11 +37,11 @@ from pykbroker.errors import ConfigError
         ("PATH", None),
     ],
 )
-def test_names(variable: str, name: str | None) -> None:
+def test_variable_names_map_to_settings(variable: str, name: str | None) -> None:
     assert setting_name(variable) == name
 
 
-def test_only_kafkas_variables_are_looked_at() -> None:
+def test_only_kafka_variables_are_read() -> None:
     environ = {
         "PATH": "/bin",
         "KAFKA_OPTS": "-X",
@@ -74,10 +74,10 @@ def test_a_value_is_read_as_in_the_file_that_an_image_writes(given: str, value: 
     assert read([meant("a", value, "X")])[0] == {"a": value}
 
 
-def test_a_backslash_that_nothing_can_follow_is_told_with_its_variable() -> None:
+def test_invalid_escape_error_names_the_variable() -> None:
     with pytest.raises(ConfigError, match="KAFKA_LOG_DIRS") as caught:
         load(environ={"KAFKA_LOG_DIRS": r"C:\users\kafka"})
-    assert "a backslash as two" in caught.value.fix
+    assert "each backslash twice" in caught.value.fix
 
 
 def test_a_file_of_another_program_is_not_read() -> None:

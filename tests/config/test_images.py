@@ -35,7 +35,7 @@ def test_listeners_follow_from_the_advertised_ones() -> None:
     assert found["listeners"] == "PLAINTEXT://:29092,PLAINTEXT_HOST://:9092"
 
 
-def test_what_is_for_this_machine_is_for_it_alone_outside_of_a_container() -> None:
+def test_localhost_listener_binds_loopback_outside_a_container() -> None:
     advertised = "A://broker:1,B://localhost:2"
     assert default_listeners(advertised, in_container=False) == "A://:1,B://localhost:2"
 
@@ -47,27 +47,27 @@ def test_a_container_without_listeners_is_reached_from_outside() -> None:
     assert default_listeners(None, in_container=False) is None
 
 
-def test_host_and_port_of_the_oldest_image() -> None:
+def test_wurstmeister_host_and_port() -> None:
     found = given(KAFKA_ADVERTISED_HOST_NAME="192.168.99.100", KAFKA_PORT="9094", container="x")
     assert found["advertised.listeners"] == "PLAINTEXT://192.168.99.100:9094"
     assert found["listeners"] == "PLAINTEXT://:9094"
 
 
-def test_a_service_of_kubernetes_called_kafka_is_no_port() -> None:
+def test_kubernetes_kafka_port_is_ignored() -> None:
     assert given(KAFKA_PORT="tcp://10.0.0.1:9092", KAFKA_SERVICE_HOST="10.0.0.1") == {}
 
 
 @pytest.mark.parametrize("text", ["orders:3:1,events:1:1:compact", "orders:3:1\n  events:1:1:compact\n"])
-def test_topics_to_be_made(text: str) -> None:
+def test_create_topics_variable(text: str) -> None:
     assert given(KAFKA_CREATE_TOPICS=text) == {"pykbroker.create.topics": "orders:3:1,events:1:1:compact"}
 
 
-def test_a_topic_without_partitions_is_told_with_its_variable() -> None:
+def test_topic_without_partitions_error_names_the_variable() -> None:
     with pytest.raises(ConfigError, match="KAFKA_CREATE_TOPICS=orders: "):
         given(KAFKA_CREATE_TOPICS="orders")
 
 
-def test_a_container_that_is_not_told_where_to_listen(
+def test_default_listener_in_a_container(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -78,7 +78,7 @@ def test_a_container_that_is_not_told_where_to_listen(
     assert "--listen 0.0.0.0:9092" in caplog.text
 
 
-def test_a_value_may_stand_in_a_file(tmp_path: Path) -> None:
+def test_value_can_come_from_a_file(tmp_path: Path) -> None:
     file = tmp_path / "secret"
     file.write_text("rack-1\n")
     assert given(KAFKA_BROKER_RACK_FILE=str(file)) == {"broker.rack": "rack-1"}
@@ -87,14 +87,14 @@ def test_a_value_may_stand_in_a_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("host", ["${HOST_IP}", "$HOST_IP", "_{HOSTNAME_COMMAND}", "<your-ip>"])
-def test_a_variable_that_nobody_has_replaced_is_no_host(host: str) -> None:
-    with pytest.raises(ConfigError, match="nothing has put a host in the place of"):
+def test_unexpanded_placeholder_is_rejected_as_a_host(host: str) -> None:
+    with pytest.raises(ConfigError, match="contains an unexpanded placeholder"):
         given(KAFKA_ADVERTISED_LISTENERS=f"PLAINTEXT://{host}:9092")
 
 
-def test_all_that_asks_for_protection_is_told_at_once() -> None:
+def test_all_unsupported_security_settings_are_reported_together() -> None:
     with pytest.raises(
-        ConfigError, match=r"KAFKA_PRINCIPAL_BUILDER_CLASS asks .* KAFKA_SECURITY_PROVIDERS"
+        ConfigError, match=r"KAFKA_PRINCIPAL_BUILDER_CLASS requires .* KAFKA_SECURITY_PROVIDERS"
     ) as caught:
         given(
             KAFKA_DELEGATION_TOKEN_SECRET_KEY="hunter2",
@@ -105,7 +105,7 @@ def test_all_that_asks_for_protection_is_told_at_once() -> None:
 
 
 @pytest.mark.parametrize("place", [0, 1])
-def test_a_file_where_an_image_looks_for_it(
+def test_mounted_server_properties_is_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: int
 ) -> None:
     """Apache's image adds the variables to it, and Bitnami's leaves them alone."""
@@ -119,14 +119,14 @@ def test_a_file_where_an_image_looks_for_it(
     assert "num.partitions" not in load().config.given  # settings of a program are no image's
 
 
-def test_logs_lie_on_the_volume_of_an_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_logs_default_to_the_image_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_variables, "VOLUMES", {"/nowhere": "/no", str(tmp_path): f"{tmp_path}/data"})
     assert given(KAFKA_NUM_PARTITIONS="3", container="x")["log.dirs"] == f"{tmp_path}/data"
     assert given(KAFKA_LOG_DIRS="/logs", container="x")["log.dirs"] == "/logs"
     assert "log.dirs" not in given(KAFKA_NUM_PARTITIONS="3")
 
 
-def test_an_id_that_a_command_would_tell_has_to_be_given() -> None:
+def test_id_command_variable_is_rejected() -> None:
     environ = {"KAFKA_NODE_ID_COMMAND": "hostname | cut -d- -f2"}
     with pytest.raises(ConfigError, match=r"KAFKA_NODE_ID_COMMAND=.* set KAFKA_NODE_ID"):
         given(**environ)
@@ -134,7 +134,7 @@ def test_an_id_that_a_command_would_tell_has_to_be_given() -> None:
 
 
 @pytest.mark.parametrize("variable", ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"])
-def test_the_id_of_a_new_cluster(variable: str) -> None:
+def test_cluster_id_variables(variable: str) -> None:
     assert given(KAFKA_NUM_PARTITIONS="3", **{variable: "4L6g"})["pykbroker.cluster.id"] == "4L6g"
     with pytest.raises(ConfigError, match=f"letters.*{variable}"):
         given(KAFKA_NUM_PARTITIONS="3", **{variable: "a b"})

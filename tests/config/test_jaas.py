@@ -71,13 +71,13 @@ def test_several_modules() -> None:
         "M required = planted;",
     ],
 )
-def test_a_fault_is_told_by_its_place_and_without_the_text(text: str) -> None:
+def test_syntax_error_gives_the_position_but_not_the_text(text: str) -> None:
     with pytest.raises(ValueError, match=r"line \d|no login module") as caught:
         parse_jaas(text)
     assert "planted" not in str(caught.value)
 
 
-def test_what_holds_secrets_does_not_show_them() -> None:
+def test_repr_hides_secrets() -> None:
     assert "planted" not in repr(parse_jaas('M required a="planted";'))
 
 
@@ -86,7 +86,7 @@ def test_what_holds_secrets_does_not_show_them() -> None:
         st.from_regex(r"[a-z_.@-]+", fullmatch=True), st.text(st.characters(exclude_categories=["Cs"]))
     )
 )
-def test_what_is_quoted_is_read_as_it_was(options: dict[str, str]) -> None:
+def test_quoting_round_trips(options: dict[str, str]) -> None:
     text = " ".join(f"{name}={quoted(value)}" for name, value in options.items())
     assert parse_options(text) == options
 
@@ -110,7 +110,7 @@ def test_sections_of_a_file() -> None:
     assert parse_jaas(sections["internal.KafkaServer"])[0].options == {"a": "}"}
 
 
-def test_a_java_option_names_such_a_file(tmp_path: Path) -> None:
+def test_jvm_option_names_a_jaas_file(tmp_path: Path) -> None:
     file = tmp_path / "jaas.conf"
     file.write_text(FILE)
     option = f"-Xmx1g -Djava.security.auth.login.config={file} -Dx=y"
@@ -126,7 +126,7 @@ def test_a_java_option_names_such_a_file(tmp_path: Path) -> None:
     assert "planted" not in str(caught.value)
 
 
-def test_a_file_that_is_missing_is_named_to_whoever_needs_it(tmp_path: Path) -> None:
+def test_missing_jaas_file_fails_only_when_needed(tmp_path: Path) -> None:
     """The variable may have come along from a machine that has the file."""
     (tmp_path / "client.conf").write_text("KafkaClient { M required; };")
     for path, reason in (
@@ -135,15 +135,15 @@ def test_a_file_that_is_missing_is_named_to_whoever_needs_it(tmp_path: Path) -> 
         (tmp_path / "client.conf", "it has no section KafkaServer, only KafkaClient"),
     ):
         found = load(environ={"KAFKA_OPTS": f"-Djava.security.auth.login.config={path}"})
-        assert "without effect" not in "".join(found.notes.lines)
-        assert f"KAFKA_OPTS names {path} for logins: {reason}" in "".join(found.notes.lines)
+        assert "Ignoring" not in "".join(found.notes.lines)
+        assert f"Cannot use the JAAS file {path} (from KAFKA_OPTS): {reason}" in "".join(found.notes.lines)
         with pytest.raises(
-            ConfigError, match=rf"java.security.auth.login.config={path}: {reason}.*Java option"
+            ConfigError, match=rf"java.security.auth.login.config={path}: {reason}.*JVM option"
         ):
             login_options(ListenerSettings(found.config, "SASL_PLAINTEXT"), PLAIN_MODULE)
 
 
-def test_users_of_an_image(tmp_path: Path) -> None:
+def test_bitnami_user_variables(tmp_path: Path) -> None:
     (tmp_path / "passwords").write_text('alice-secret,bob"s"\n')
     environ = {
         "KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092",
@@ -166,5 +166,5 @@ def test_users_of_an_image(tmp_path: Path) -> None:
 
 
 def test_each_user_needs_a_password() -> None:
-    with pytest.raises(ConfigError, match="2 users, and 1"):
+    with pytest.raises(ConfigError, match="2 users, but KAFKA_CLIENT_PASSWORDS lists 1"):
         load(environ={"KAFKA_CLIENT_USERS": "alice,bob", "KAFKA_CLIENT_PASSWORDS": "planted"})

@@ -29,7 +29,7 @@ OF_SECRETS = {
 }
 
 
-def test_files_of_secrets(secrets: Path) -> None:
+def test_secrets_directory_files(secrets: Path) -> None:
     """apache/kafka and Confluent. The password is copied into the file, and so read as there."""
     (secrets / "kafka.keystore.jks").touch()
     (secrets / "keystore_creds").write_text("hunter2\n")
@@ -39,7 +39,7 @@ def test_files_of_secrets(secrets: Path) -> None:
     assert (found["ssl.keystore.password"], found["ssl.key.password"]) == ("hunter2", r"a\b")
 
 
-def test_a_file_of_secrets_that_is_missing_is_told_with_its_variable(secrets: Path) -> None:
+def test_missing_secret_file_error_names_the_variable(secrets: Path) -> None:
     with pytest.raises(ConfigError, match=f"KAFKA_SSL_KEYSTORE_FILENAME=.*{secrets}/kafka.keystore.jks"):
         given(**OF_SECRETS)
     (secrets / "kafka.keystore.jks").touch()
@@ -47,7 +47,7 @@ def test_a_file_of_secrets_that_is_missing_is_told_with_its_variable(secrets: Pa
         given(**OF_SECRETS)
 
 
-def test_a_trust_store_is_looked_for_where_certificates_are_asked_for(secrets: Path) -> None:
+def test_trust_store_is_required_only_with_client_auth(secrets: Path) -> None:
     (secrets / "kafka.keystore.jks").touch()
     environ = {
         "KAFKA_LISTENERS": "OUTSIDE://:9092",
@@ -60,7 +60,7 @@ def test_a_trust_store_is_looked_for_where_certificates_are_asked_for(secrets: P
         given(**environ, KAFKA_SSL_CLIENT_AUTH="required")
 
 
-def test_without_tls_nobody_looks_for_secrets() -> None:
+def test_secrets_are_not_read_without_tls() -> None:
     found = given(**(OF_SECRETS | {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092"}))
     assert not any(name.startswith("ssl.") for name in found)
 
@@ -74,7 +74,7 @@ def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_stores_where_bitnamis_image_looks_for_them(places: Path) -> None:
+def test_stores_at_bitnami_default_paths(places: Path) -> None:
     """It wants certificates of clients unless it is told otherwise."""
     for name in ("kafka.keystore.jks", "kafka.truststore.jks"):
         (places / name).touch()
@@ -102,7 +102,7 @@ def test_key_and_certificates_as_pem(places: Path) -> None:
     assert (found["ssl.truststore.location"], found["ssl.keystore.type"]) == ("/trusted.pem", "PEM")
 
 
-def test_certificates_for_one_listener() -> None:
+def test_client_auth_for_one_listener() -> None:
     environ = {
         "KAFKA_CFG_LISTENERS": "MY_SIDE://:9092",
         "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "MY_SIDE:SASL_SSL",
@@ -114,7 +114,7 @@ def test_certificates_for_one_listener() -> None:
     ("protocol", "why"),
     [("PLAINTEXT", "no listener uses SSL"), ("SASL_SSL", "only listener.name.LISTENER")],
 )
-def test_certificates_that_nobody_asks_for_are_told(protocol: str, why: str) -> None:
+def test_unused_certificates_are_reported(protocol: str, why: str) -> None:
     (warning,) = load(
         environ={"KAFKA_CFG_LISTENERS": f"{protocol}://:9092", "KAFKA_TLS_CLIENT_AUTH": "required"}
     ).notes.warnings
@@ -122,12 +122,12 @@ def test_certificates_that_nobody_asks_for_are_told(protocol: str, why: str) -> 
     assert "KAFKA_TLS_CLIENT_AUTH" in warning
 
 
-def test_the_way_to_a_zookeeper_with_tls(places: Path) -> None:
+def test_zookeeper_tls_variables(places: Path) -> None:
     (places / "zookeeper.truststore.jks").touch()
     environ = {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2281", "KAFKA_ZOOKEEPER_PROTOCOL": "SSL"}
     found = given(**environ, KAFKA_ZOOKEEPER_TLS_TRUSTSTORE_PASSWORD="hunter2")
     assert found["zookeeper.ssl.client.enable"] == "true"
     assert found["zookeeper.ssl.truststore.location"] == str(places / "zookeeper.truststore.jks")
     assert found["zookeeper.ssl.truststore.password"] == "hunter2"
-    with pytest.raises(ConfigError, match="KAFKA_ZOOKEEPER_PROTOCOL=SASL_SSL: a login at ZooKeeper"):
+    with pytest.raises(ConfigError, match="KAFKA_ZOOKEEPER_PROTOCOL=SASL_SSL: SASL to ZooKeeper"):
         given(**(environ | {"KAFKA_ZOOKEEPER_PROTOCOL": "SASL_SSL"}))

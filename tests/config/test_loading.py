@@ -104,12 +104,12 @@ def test_broker_id_and_node_id_are_one_number() -> None:
     assert loaded("broker.id=2", "node.id=2").config.integer("node.id") == 2
 
 
-def test_a_setting_without_a_value_stands_at_its_default_of_none() -> None:
+def test_empty_value_means_no_value() -> None:
     assert loaded("broker.rack=", "advertised.listeners=").config.text("broker.rack") == ""
     assert advertised_of(loaded("advertised.listeners=").config) is None
 
 
-def test_the_file_that_kafka_ships_is_taken_unmodified(tmp_path: Path) -> None:
+def test_kafkas_server_properties_loads_unmodified(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     file.write_text(KAFKAS_OWN_FILE)
     config, paths, notes, _ = load(str(file))
@@ -118,10 +118,13 @@ def test_the_file_that_kafka_ships_is_taken_unmodified(tmp_path: Path) -> None:
     assert paths.log_dirs == ("/tmp/kraft-combined-logs",)
     assert config.integer("broker.id") == 1
     assert notes.warnings == ()
-    assert any("listener CONTROLLER is for a quorum, and not for clients" in line for line in notes.lines)
+    assert any(
+        "Listener CONTROLLER is a controller listener, and does not accept clients" in line
+        for line in notes.lines
+    )
 
 
-def test_the_environment_of_a_compose_file_is_taken() -> None:
+def test_compose_environment_loads() -> None:
     """As the examples of the apache/kafka image have it."""
     config, _, notes, _ = loaded(
         KAFKA_NODE_ID="1",
@@ -142,18 +145,18 @@ def test_the_environment_of_a_compose_file_is_taken() -> None:
         "PLAINTEXT_HOST://:9092",
     ]
     assert notes.warnings == ()
-    assert "KAFKA_HEAP_OPTS is no setting and is skipped" in notes.details
-    assert any(line.endswith("without effect here: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT") for line in notes.lines)
+    assert "Ignoring KAFKA_HEAP_OPTS: it is not a setting" in notes.details
+    assert any(line.endswith("other programs: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT") for line in notes.lines)
 
 
 def test_zookeeper_is_used_and_its_java_classes_are_not() -> None:
     config, _, notes, _ = loaded(KAFKA_ZOOKEEPER_CONNECT="zk:2181", KAFKA_ZOOKEEPER_CLIENTCNXNSOCKET="x.Y")
     assert config.text("zookeeper.connect") == "zk:2181"
-    assert notes.summary == "1 setting has no effect here (--log-level debug names them)"
+    assert notes.summary == "1 setting has no effect here (--log-level debug lists them)"
     assert notes.warnings == ()
 
 
-def test_nothing_given_is_nothing_told() -> None:
+def test_defaults_log_nothing() -> None:
     assert loaded().notes == (None, (), (), ())
 
 
@@ -164,7 +167,7 @@ REFUSED = [setting.name for setting in BROKER.rows() if setting.handling == "ref
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_what_asks_for_protection_is_refused(name: str) -> None:
+def test_unsupported_settings_are_rejected(name: str) -> None:
     """Nobody may believe to be protected who is not."""
     error = refused(f"{name}=wanted")
     assert error.setting == name
@@ -173,7 +176,7 @@ def test_what_asks_for_protection_is_refused(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_kafkas_default_asks_for_nothing(name: str) -> None:
+def test_kafkas_default_is_accepted(name: str) -> None:
     default = BROKER[name].kafka_default
     loaded(f"{name}={default or ''}")
 
@@ -188,12 +191,12 @@ def test_kafkas_default_asks_for_nothing(name: str) -> None:
         "authorizer.zookeeper.url=other:2181",
     ],
 )
-def test_other_ways_to_ask_for_protection(setting: str) -> None:
+def test_other_unsupported_security_settings_are_rejected(setting: str) -> None:
     refused(setting)
 
 
 @pytest.mark.parametrize("name", kafkas_classes.SERVED)
-def test_kafkas_own_classes_ask_for_nothing_else(name: str) -> None:
+def test_built_in_classes_are_accepted(name: str) -> None:
     for given in kafkas_classes.SERVED[name]:
         assert loaded(f"{name}={given}").notes == (None, (), (), ())
         assert loaded(f"listener.name.plaintext.oauthbearer.{name}={given}").notes == (None, (), (), ())
@@ -201,28 +204,30 @@ def test_kafkas_own_classes_ask_for_nothing_else(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", OF_CONNECTIONS)
-def test_what_a_listener_may_have_of_its_own_is_not_called_ignored(name: str) -> None:
+def test_listener_settings_are_not_reported_as_ignored(name: str) -> None:
     assert loaded(f"listener.name.plaintext.{name}=7").notes == (None, (), (), ())
     assert "1 setting has no effect" in (
         loaded("listener.name.plaintext.num.partitions=7").notes.summary or ""
     )
 
 
-def test_what_the_file_itself_shows_is_not_called_without_effect() -> None:
+def test_store_types_are_not_reported_as_ignored() -> None:
     assert loaded("ssl.keystore.type=PEM", "ssl.truststore.type=PKCS12").notes == (None, (), (), ())
 
 
-def test_each_listener_has_its_own_bound_of_connections() -> None:
+def test_connection_limit_per_listener() -> None:
     config = loaded(
         "max.connections=9", "listener.name.a.max.connections=7", "listeners=A://:0,B://:0", PROTOCOLS
     ).config
     assert [limits_of(config, name).max_connections for name in ("A", "B")] == [7, 9]
 
 
-def test_super_users_without_an_authorizer_have_all_rights_as_everybody_has() -> None:
+def test_super_users_without_an_authorizer_are_reported() -> None:
     found = loaded("super.users=User:admin")
     assert authorizer_of(found.config) is None
-    assert found.notes.lines == ("everybody may do what super.users may: there is no authorizer.class.name",)
+    assert found.notes.lines == (
+        "super.users has no effect without authorizer.class.name: every client may do everything",
+    )
 
 
 def test_only_the_effective_retention_time_is_checked() -> None:
@@ -266,13 +271,13 @@ def test_an_authorizer_and_its_own_settings(name: str) -> None:
     assert "true or false" in refused(given, "allow.everyone.if.no.acl.found=maybe").fix
 
 
-def test_each_listener_has_the_protocol_behind_its_name() -> None:
+def test_listener_protocols_come_from_the_map() -> None:
     protocols = "listener.security.protocol.map=EXT:SASL_SSL,PLAINTEXT:PLAINTEXT"
     found = listeners_of(loaded(protocols, "listeners=EXT://:9092,SASL_PLAINTEXT://:9093").config)
     assert [each.protocol for each in found] == ["SASL_SSL", "SASL_PLAINTEXT"]
 
 
-def test_secrets_are_not_told() -> None:
+def test_errors_hide_secrets() -> None:
     for name in [row.name for row in BROKER.rows() if row.sensitive and row.handling == "refused"]:
         error = refused(f"{name}=hunter2")
         assert "hunter2" not in str(error)
@@ -290,25 +295,25 @@ def test_secrets_are_not_told() -> None:
         ("auto.create.topics.enable=1", "auto.create.topics.enable=1: not true or false; give true or false"),
         ("num.io.threads=x", "num.io.threads=x: not a whole number; give 1 or more"),  # ignored, and checked
         ("broker.id=x", "broker.id=x: not a whole number; give 0 or more"),
-        ("log.retention.hours=0", "log.retention.hours=0: too small; give 1 or more, or -1 for no bound"),
-        ("log.cleanup.policy=keep", "log.cleanup.policy=keep: 'keep' is not known; give any of compact, delete"),
+        ("log.retention.hours=0", "log.retention.hours=0: too small; give 1 or more, or -1 for no limit"),
+        ("log.cleanup.policy=keep", "log.cleanup.policy=keep: unknown value 'keep'; give any of compact, delete"),
         ("compression.gzip.level=10", "compression.gzip.level=10: out of range; give 1 to 9, or -1"),
         ("num.partitions=", "num.partitions=: not a whole number; give 1 or more"),
         ("listeners=9092", "listeners=9092: '9092' is not NAME://HOST:PORT, such as PLAINTEXT://127.0.0.1:9092"),
         ("listeners=CONTROLLER://:1", "listeners=CONTROLLER://:1: only controller listeners"),
         ("listeners=FOO://:1", "listeners=FOO://:1: no protocol for FOO; add FOO:PLAINTEXT to"),
         ("listener.security.protocol.map=x", "listener.security.protocol.map=x: 'x' is not NAME:PROTOCOL"),
-        ("advertised.listeners=PLAINTEXT://0.0.0.0:1", "advertised.listeners=PLAINTEXT://0.0.0.0:1: a client cannot"),
+        ("advertised.listeners=PLAINTEXT://0.0.0.0:1", "advertised.listeners=PLAINTEXT://0.0.0.0:1: clients cannot"),
         ("advertised.listeners=SSL://h:1", "advertised.listeners=SSL://h:1: SSL is not among listeners (PLAINTEXT)"),
         ("inter.broker.listener.name=X", "inter.broker.listener.name=X: not among listeners (PLAINTEXT)"),
         ("max.connections.per.ip.overrides=a", "max.connections.per.ip.overrides=a: 'a' is not HOST:COUNT"),
-        ("log.cleaner.threads=128", "log.cleaner.dedupe.buffer.size=134217728: 1 MiB or less for each"),
+        ("log.cleaner.threads=128", "log.cleaner.dedupe.buffer.size=134217728: too small; give more than 1 MiB for each"),
         ("queued.max.request.bytes=5", "queued.max.request.bytes=5: less than socket.request.max.bytes"),
         ("group.min.session.timeout.ms=9999999", "group.min.session.timeout.ms=9999999: above group.max.session.timeout.ms"),
         ("log.dirs=/", "log.dirs=/: the root directory"),
-        ("log.dirs=/a,/a/", "log.dirs=/a,/a/: the same directory twice"),
+        ("log.dirs=/a,/a/", "log.dirs=/a,/a/: a directory is listed twice"),
         ("log.dirs=,", "log.dirs=: no directory"),
-        ("log.dirs=/a/b,/a", "log.dirs=/a/b,/a: the store would lie in /a/b.zk, inside a log directory"),
+        ("log.dirs=/a/b,/a", "log.dirs=/a/b,/a: the metadata store /a/b.zk would be inside a log directory"),
         ("nonsense", "--set=nonsense: not name=value; give for example --set num.partitions=3"),
     ],
 )  # fmt: skip
@@ -371,10 +376,10 @@ def test_a_file_may_be_saved_in_any_usual_way(tmp_path: Path, encoding: str, end
         "super.users=User:alice # the boss",
     ],
 )
-def test_a_comment_behind_a_value_is_told(tmp_path: Path, line: str) -> None:
+def test_comment_after_a_value_is_rejected(tmp_path: Path, line: str) -> None:
     file = tmp_path / "server.properties"
     file.write_text(line)
-    with pytest.raises(ConfigError, match="a line of its own"):
+    with pytest.raises(ConfigError, match="its own line"):
         load(str(file))
 
 
@@ -399,7 +404,7 @@ def test_paths_lists_and_names_as_people_write_them(tmp_path: Path, monkeypatch:
     assert "write the full path" in refused("log.dirs=$NOBODY_HAS_SET_IT/kafka").fix
 
 
-def test_quotes_of_an_env_file_are_taken_away() -> None:
+def test_env_file_quotes_are_removed() -> None:
     config = loaded(KAFKA_LISTENERS='"PLAINTEXT://127.0.0.1:9093"', KAFKA_LOG_DIRS="'/data'").config
     assert config.listing("log.dirs") == ["/data"]
     assert config.value("listeners") == "PLAINTEXT://127.0.0.1:9093"
@@ -416,13 +421,13 @@ def test_quotes_of_an_env_file_are_taken_away() -> None:
 def test_an_unknown_name_warns_with_the_nearest_known_one() -> None:
     notes = loaded("num.partitons=3", KAFKA_XYZZY="1").notes
     assert notes.warnings == (
-        "num.partitons (from --set) is not a setting of Kafka's and is ignored; nearest: num.partitions",
-        "xyzzy (from KAFKA_XYZZY) is not a setting of Kafka's and is ignored",
+        "num.partitons (from --set) is not a setting and is ignored; nearest: num.partitions",
+        "xyzzy (from KAFKA_XYZZY) is not a setting and is ignored",
     )
 
 
-def test_an_old_name_warns_with_the_one_that_took_its_place() -> None:
-    assert "listeners says it" in loaded("port=9093").notes.warnings[0]
+def test_removed_setting_warns_with_its_replacement() -> None:
+    assert "replaced it with listeners" in loaded("port=9093").notes.warnings[0]
 
 
 def test_settings_of_plug_ins_do_not_warn() -> None:
@@ -441,13 +446,13 @@ class Recorder:
         return lambda form, *values: self.told.append((level, form % values))
 
 
-def test_notes_are_told_at_the_level_where_they_belong() -> None:
+def test_notes_are_logged_at_their_levels() -> None:
     recorder = Recorder()
     notes = loaded("num.partitons=3", "num.io.threads=4", KAFKA_OPTS="-ea").notes
     notes.log(recorder)
     assert [level for level, _ in recorder.told] == ["warning", "info", "info", "debug", "debug"]
-    assert recorder.told[1][1].endswith("without effect here: KAFKA_OPTS")
-    assert recorder.told[3][1].startswith("setting num.io.threads is ignored: it tunes the threads")
+    assert recorder.told[1][1].endswith("other programs: KAFKA_OPTS")
+    assert recorder.told[3][1].startswith("Ignoring num.io.threads: it tunes threads")
 
 
 # --- listeners and paths ------------------------------------------------------------------------------------------
@@ -480,29 +485,27 @@ def test_data_dir_holds_logs_and_store() -> None:
     assert loaded_config.listing("log.dirs") == ["/d/log"]
 
 
-def test_a_setting_without_effect_beside_an_option_is_told() -> None:
+def test_setting_overridden_by_an_option_is_logged() -> None:
     options = Options(data_dir="/d", broker_id="1", zookeeper="zk:2181")
     sets = ["log.dir=/e", "node.id=1", "zookeeper.connect=other:2181"]
     assert load(sets=sets, options=options).notes.lines == (
-        "log.dir=/e (from --set) has no effect: --data-dir says log.dirs=/d/log",
-        "zookeeper.connect=other:2181 (from --set) has no effect: --zookeeper says zookeeper.connect=zk:2181",
+        "Ignoring log.dir=/e (from --set): --data-dir sets log.dirs=/d/log",
+        "Ignoring zookeeper.connect=other:2181 (from --set): --zookeeper sets zookeeper.connect=zk:2181",
     )
     # It is what options are for that they count more than a file or the environment. Only where data lies has to be known.
     environ = {"KAFKA_LOG_DIRS": "/e", "KAFKA_BROKER_ID": "2"}
     (line,) = load(environ=environ, options=options).notes.lines
-    assert line == "log.dirs=/e (from KAFKA_LOG_DIRS) has no effect: --data-dir says log.dirs=/d/log"
+    assert line == "Ignoring log.dirs=/e (from KAFKA_LOG_DIRS): --data-dir sets log.dirs=/d/log"
     assert load(sets=["log.dirs=/d/log/"], options=options).notes.lines == ()
 
 
-def test_without_a_word_the_data_lies_in_pykbroker_data(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_default_data_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     root = tmp_path / "pykbroker-data"
     assert load().paths == ((str(root / "log"),), str(root / "zk"))
 
 
-def test_log_dirs_alone_put_the_store_beside_the_first() -> None:
+def test_store_is_next_to_the_first_log_directory() -> None:
     assert loaded("log.dirs=/a/logs/,/b").paths == (("/a/logs", "/b"), "/a/logs.zk")
     assert loaded("log.dir=/a").paths == (("/a",), "/a.zk")
     assert loaded("log.dir=/a", "log.dirs=/b").paths == (("/b",), "/b.zk")
@@ -570,7 +573,7 @@ def test_a_misspelt_name_leaves_no_listener_open(name: str) -> None:
         "listener.security.protocol.map=EXTERNAL:SSL,SSL:SSL",
     )
     for others in ([], ["ssl.client.auth=none"]):
-        with pytest.raises(ConfigError, match=r"ssl\.client\.auth decides who comes in"):
+        with pytest.raises(ConfigError, match=r"not be restricted; write \S*ssl\.client\.auth"):
             load(sets=[*listeners, *others, f"{name}=required"])
 
 
@@ -578,8 +581,8 @@ def test_a_misspelt_name_leaves_no_listener_open(name: str) -> None:
     "name",
     ["sslClientAuth", "KAFKA_SSL_CLIENT_AUTH", "security.ssl.client.auth", "kafka.authorizer.class.name"],
 )
-def test_what_contains_a_name_that_decides_who_comes_in_is_not_passed_over(name: str) -> None:
-    with pytest.raises(ConfigError, match="decides who comes in"):
+def test_name_containing_an_access_setting_is_rejected(name: str) -> None:
+    with pytest.raises(ConfigError, match="access would not be restricted"):
         load(sets=[f"{name}=required"])
     assert load(sets=["confluent.metadata.server.ssl.client.auth=required"]).notes.warnings == ()
 
@@ -592,7 +595,7 @@ def test_what_contains_a_name_that_decides_who_comes_in_is_not_passed_over(name:
         ("ssl.client.auth=required", "SASL_SSL://:1"),
     ],
 )
-def test_protection_that_no_listener_asks_for_is_told(setting: str, open_by: str) -> None:
+def test_unused_security_settings_get_a_warning(setting: str, open_by: str) -> None:
     [warning] = load(sets=[setting, f"listeners={open_by}"]).notes.warnings
     assert warning.startswith(f"{setting.partition('=')[0]} (from --set) has no effect")
     assert load(sets=[setting, "listeners=SSL://:1,SASL_SSL://:2"]).notes.warnings == ()

@@ -161,7 +161,7 @@ a.b | int 1 | >=0 | read-only | used
     A.
 
 # two
-c | string '' |  | read-only* | ignored:later
+c | string '' |  | read-only* | ignored:unsupported
     C.
 """
     table = Table(text)

@@ -65,7 +65,7 @@ def test_describe_with_synonyms() -> None:
     )
 
 
-def test_describe_of_a_default_as_kafka_answers() -> None:
+def test_default_is_described_as_in_kafka() -> None:
     row = described(BROKER, {}, "cleanup.policy")
     assert (row.value, row.source) == ("delete", Source.DEFAULT)
     assert row.synonyms == (Synonym("log.cleanup.policy", "delete", Source.DEFAULT),)
@@ -75,7 +75,7 @@ def test_describe_of_a_default_as_kafka_answers() -> None:
     assert (row.value, row.source, row.synonyms) == ("false", Source.DEFAULT, ())
 
 
-def test_overrides_that_are_taken() -> None:
+def test_valid_overrides_are_accepted() -> None:
     configs = {
         "cleanup.policy": "compact",
         "retention.ms": "-1",
@@ -108,9 +108,9 @@ def test_overrides_that_are_taken() -> None:
         (
             "cleanup.policy",
             "keep",
-            "Invalid value keep for configuration cleanup.policy: 'keep' is not known",
+            "Invalid value keep for configuration cleanup.policy: unknown value 'keep'",
         ),
-        ("compression.type", "rar", "Invalid value rar for configuration compression.type: not known"),
+        ("compression.type", "rar", "Invalid value rar for configuration compression.type: unknown value"),
         ("min.cleanable.dirty.ratio", "2", "out of range; give 0 to 1"),
         ("preallocate", "maybe", "not true or false; give true or false"),
         ("retention.bytes", None, "Null value not supported for topic configs: retention.bytes"),
@@ -118,7 +118,7 @@ def test_overrides_that_are_taken() -> None:
         ("min.compaction.lag.ms", "9223372036854775807", None),
     ],
 )
-def test_overrides_that_are_refused(name: str, value: str | None, said: str | None) -> None:
+def test_invalid_overrides_are_rejected(name: str, value: str | None, said: str | None) -> None:
     if said is None:
         checked_overrides(BROKER, {name: value})
         return

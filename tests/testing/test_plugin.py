@@ -183,5 +183,5 @@ def test_the_broker_is_not_compiled_anew_for_its_asserts(request: pytest.Fixture
 
 def test_a_comment_behind_a_setting_is_told(tmp_path: Path) -> None:
     config = SimpleNamespace(getini=lambda _: ["num.partitions=3  # three"], inipath=tmp_path / "pytest.ini")
-    with pytest.raises(pytest.UsageError, match=r"a line of its own.*pytest\.ini"):
+    with pytest.raises(pytest.UsageError, match=r"its own line.*pytest\.ini"):
         settings_of(cast("pytest.Config", config))

@@ -1,13 +1,13 @@
-"""The settings of a subscription to metrics of clients (KIP-714). The form of a row: see `pykbroker.config.setting`."""
+"""The settings of a client metrics subscription (KIP-714). `pykbroker.config.setting` describes the row format."""
 
 from __future__ import annotations
 
 ROWS = """
-# client metrics
+# Subscriptions
 metrics | list '' |  | dynamic | used
-    Beginnings of the names of the metrics that clients are to send; empty for none.
+    The name prefixes of the metrics that clients should push. An empty list subscribes to none.
 interval.ms | int 300000 | 100..3600000 | dynamic | used
-    How often they are to send them.
+    How often clients should push their metrics.
 match | list '' |  | dynamic | used
-    Which clients are asked: NAME=PATTERN of client_id, client_instance_id, client_software_name and the like; empty for all.
+    Selects clients by NAME=REGEX, where NAME is client_id, client_software_name or similar. Empty selects all.
 """

@@ -1,6 +1,6 @@
-"""Broker settings of transactions, replication, KRaft, ZooKeeper and tiered storage.
+"""Broker settings for transactions, replication, KRaft, ZooKeeper and tiered storage.
 
-The form of a row stands at the head of `pykbroker.config.setting`.
+`pykbroker.config.setting` describes the row format.
 """
 
 # ruff: noqa: E501 - a row is one line
@@ -8,261 +8,261 @@ The form of a row stands at the head of `pykbroker.config.setting`.
 from __future__ import annotations
 
 ROWS = """
-# transactions and idempotent producers
+# Transactions, idempotent producers and features
 producer.id.expiration.ms | int 86400000 | >=1 | cluster-wide | used
-    A producer id that wrote nothing to a partition for this long is forgotten there.
+    How long a partition keeps the state of a producer ID after that producer's last write.
 producer.id.expiration.check.interval.ms | int 600000 | >=1 | read-only* | used
-    How often producer ids are looked at for ones to forget.
+    How often the broker removes expired producer IDs.
 transaction.state.log.num.partitions | int 50 | >=1 | read-only | used
-    Partitions of __transaction_state.
+    The partition count of `__transaction_state`.
 transaction.state.log.replication.factor | short 1 kafka=3 | >=1 | read-only | used
-    Replicas of __transaction_state.
+    The replication factor of `__transaction_state`.
 transaction.state.log.min.isr | int 1 kafka=2 | >=1 | read-only | used
-    In-sync replicas that __transaction_state needs.
+    The `min.insync.replicas` of `__transaction_state`.
 transaction.state.log.segment.bytes | int 104857600 | >=1 | read-only | used
-    Segment size of __transaction_state.
+    The segment size of `__transaction_state`.
 transaction.state.log.load.buffer.size | int 5242880 | >=1 | read-only | ignored:runtime
-    Size of the reads when transactions are loaded.
+    The read size for loading `__transaction_state`.
 transaction.max.timeout.ms | int 900000 | >=1 | read-only | used
-    Longest transaction that a producer may ask for.
+    The highest `transaction.timeout.ms` that a producer may request.
 transactional.id.expiration.ms | int 604800000 | >=1 | read-only | used
-    A transactional id that is not used for this long is forgotten.
-transaction.abort.timed.out.transaction.cleanup.interval.ms | int 10000 | >=1 | read-only | ignored:punctual
-    How often transactions are looked at for ones past their timeout.
+    How long the coordinator keeps an unused transactional ID.
+transaction.abort.timed.out.transaction.cleanup.interval.ms | int 10000 | >=1 | read-only | ignored:timer
+    How often the coordinator looks for timed-out transactions to abort.
 transaction.remove.expired.transaction.cleanup.interval.ms | int 3600000 | >=1 | read-only | used
-    How often transactional ids are looked at for ones to forget.
+    How often the coordinator removes expired transactional IDs.
 transaction.partition.verification.enable | boolean true |  | cluster-wide | used
-    Ask the coordinator whether a partition belongs to the transaction before a write.
-transaction.two.phase.commit.enable | boolean false |  | read-only | ignored:later
-    Allow transactions that another system commits.
+    Whether the leader confirms with the coordinator that a partition is in the transaction before it appends.
+transaction.two.phase.commit.enable | boolean false |  | read-only | ignored:unsupported
+    Whether transactions can take part in an external two-phase commit (KIP-939).
 pykbroker.transaction.version | short 2 | 0..2 | cluster-wide | used
-    Level of the feature transaction.version; from 2 on each transaction has an epoch of its own.
+    The level of the feature `transaction.version`. At level 2, each transaction bumps the producer epoch.
 pykbroker.group.version | short 1 | 0..1 | cluster-wide | used
-    Level of the feature group.version; with 1 there are consumer groups (KIP-848).
+    The level of the feature `group.version`. Level 1 enables the consumer group protocol (KIP-848).
 pykbroker.streams.version | short 1 | 0..1 | cluster-wide | used
-    Level of the feature streams.version; with 1 there are streams groups (KIP-1071).
+    The level of the feature `streams.version`. Level 1 enables streams groups (KIP-1071).
 pykbroker.share.version | short 2 | 0..2 | cluster-wide | used
-    Level of the feature share.version; 1: there are share groups (KIP-932). 2: they have dead letters (KIP-1191).
+    The level of the feature `share.version`. 1 enables share groups (KIP-932); 2 adds dead-letter queues (KIP-1191).
 pykbroker.emulate | string null |  | read-only | used
     The Apache Kafka release to emulate, such as 3.9: its API versions, features and client-visible behavior.
 pykbroker.cluster.id | string null |  | read-only | used
     The cluster ID. A new cluster takes it, and startup fails if the data or the metadata belongs to another cluster.
 pykbroker.create.topics | list null |  | read-only | used
-    Topics to be there after a start: NAME:PARTITIONS:REPLICAS[:POLICY], separated by commas.
+    Topics to create at startup if they are missing, as a comma-separated list of NAME:PARTITIONS:REPLICAS[:POLICY].
 pykbroker.features.epoch | int 0 | >=0 | cluster-wide | used
-    How often the levels of features were changed; clients go by the highest that they have seen.
+    A counter of changes to feature levels. Clients use the levels with the highest epoch that they have seen.
 add.partitions.to.txn.retry.backoff.ms | int 20 | >=1 | read-only | used
-    Wait before a partition is added again to a transaction that is still ending.
+    The delay before the broker retries adding a partition while the previous transaction is still completing.
 add.partitions.to.txn.retry.backoff.max.ms | int 100 | >=0 | read-only | used
-    For how long it is tried before the producer is told to come back.
+    How long the broker keeps retrying to add that partition before it returns a retriable error to the producer.
 
-# replication
+# Replication
 replica.lag.time.max.ms | long 30000 |  | read-only | used
-    A follower that has not caught up for this long leaves the in-sync replicas.
+    The leader removes a follower from the ISR if it has not caught up for this long.
 replica.fetch.max.bytes | int 1048576 | >=0 | read-only | used
-    Bytes of one partition in a follower's fetch.
+    The size limit per partition in a follower's fetch request.
 replica.fetch.min.bytes | int 1 |  | read-only | used
-    Least bytes that a follower's fetch waits for.
+    The amount of data that a follower's fetch request waits for.
 replica.fetch.response.max.bytes | int 10485760 | >=0 | read-only | used
-    Bytes of a whole follower's fetch.
+    The size limit of a whole response to a follower's fetch request.
 replica.fetch.wait.max.ms | int 500 |  | read-only | used
-    Longest wait of a follower's fetch; ten times as long while nothing comes.
+    How long a follower's fetch request waits for data. An idle follower waits ten times as long.
 replica.fetch.backoff.ms | int 1000 | >=0 | read-only | used
-    Wait of a follower after a failed fetch.
-replica.socket.timeout.ms | int 30000 |  | read-only | ignored:later
-    Network timeout of a follower.
-replica.socket.receive.buffer.bytes | int 65536 |  | read-only | ignored:later
-    Receive buffer of a follower's socket.
-replica.high.watermark.checkpoint.interval.ms | long 5000 |  | read-only | ignored:joined
-    How often the high watermarks are written.
+    How long a follower waits before it retries a failed fetch.
+replica.socket.timeout.ms | int 30000 |  | read-only | ignored:fixed
+    The network timeout of a follower's requests.
+replica.socket.receive.buffer.bytes | int 65536 |  | read-only | ignored:fixed
+    The receive buffer size of a follower's socket.
+replica.high.watermark.checkpoint.interval.ms | long 5000 |  | read-only | ignored:combined
+    How often the high watermarks are written to disk.
 replica.selector.class | string null | one of org.apache.kafka.common.replica.RackAwareReplicaSelector | read-only | used
-    With this, consumers that name their rack read from a replica there (KIP-392); unset: from the leader.
-num.replica.fetchers | int 1 | >=1 | cluster-wide | ignored:later
-    Fetchers from each other broker.
+    Lets consumers that set `client.rack` fetch from a replica in their rack (KIP-392). By default they use the leader.
+num.replica.fetchers | int 1 | >=1 | cluster-wide | ignored:fixed
+    The number of fetchers for each leader broker. pykbroker uses one.
 follower.fetch.last.tiered.offset.enable | boolean false |  | cluster-wide | ignored:tiered
-    A new follower begins after what is already in the remote tier.
+    Whether a new follower skips the records that are already in remote storage.
 auto.leader.rebalance.enable | boolean true |  | read-only | used
-    Give leadership back to the preferred replicas by itself.
+    Whether the controller periodically moves leadership back to the preferred replicas.
 leader.imbalance.check.interval.seconds | long 300 | >=1 | read-only | used
-    How often leadership is looked at for that.
+    How often the controller checks for leader imbalance.
 leader.imbalance.per.broker.percentage | int 10 |  | read-only | used
-    Share of partitions led by others above which leadership is given back.
+    The controller rebalances when others lead more than this percentage of the partitions that prefer a broker.
 eligible.leader.replicas.enable | boolean false |  | read-only | ignored:kraft
-    Remember replicas that are still safe to lead (KIP-966).
+    Enables eligible leader replicas (KIP-966). pykbroker tracks them for each topic that sets `min.insync.replicas`.
 inter.broker.protocol.version | string 3.9-IV0 |  | read-only | ignored:format
-    Version in which brokers talk to each other, as Kafka 3.9 with ZooKeeper states it.
-controlled.shutdown.enable | boolean true |  | read-only | ignored:later
-    Move leadership away before a broker stops.
-controlled.shutdown.max.retries | int 3 |  | read-only | ignored:later
-    How often that is tried.
-controlled.shutdown.retry.backoff.ms | long 5000 |  | read-only | ignored:later
-    Wait between the tries.
-controller.socket.timeout.ms | int 30000 |  | read-only | ignored:later
-    Timeout of requests from the controller to brokers.
+    The version of the inter-broker protocol in Kafka's ZooKeeper mode.
+controlled.shutdown.enable | boolean true |  | read-only | ignored:unsupported
+    Whether a broker that is stopping first moves its partition leaderships to other brokers.
+controlled.shutdown.max.retries | int 3 |  | read-only | ignored:fixed
+    How often a failed controlled shutdown is retried. pykbroker makes one attempt of at most 10 seconds.
+controlled.shutdown.retry.backoff.ms | long 5000 |  | read-only | ignored:fixed
+    The delay between attempts at a controlled shutdown.
+controller.socket.timeout.ms | int 30000 |  | read-only | ignored:fixed
+    The timeout of the controller's requests to brokers.
 
 # KRaft
 process.roles | list null | any of broker, controller | read-only | used
-    A controller keeps the metadata, together with the other voters; one that is no broker does nothing else.
+    The node's roles. Controllers store the metadata as a quorum. A node that is only a controller serves no clients.
 controller.listener.names | list null |  | read-only | used
     The listeners on which voters serve the metadata. Nodes connect to voters with the security protocol of the first one.
 controller.quorum.voters | list '' |  | read-only | used
-    Several nodes that have the same list and process.roles are one cluster, whose metadata the voters keep together.
+    The voters of the metadata quorum, as ID@HOST:PORT. Nodes with the same list form one cluster.
 controller.quorum.bootstrap.servers | list '' |  | read-only | used
-    The addresses of the voters, if controller.quorum.voters is not set. A controller that is not listed does not vote.
+    The addresses of the voters, if `controller.quorum.voters` is not set. An unlisted controller does not vote.
 controller.quorum.auto.join.enable | boolean false |  | read-only | ignored:kraft
-    Join the quorum by itself.
+    Whether a new controller adds itself to the voters.
 controller.quorum.append.linger.ms | int 25 | >=0 | read-only | ignored:kraft
-    How long the quorum's leader collects writes.
+    How long the quorum leader batches writes.
 controller.quorum.election.timeout.ms | int 1000 | >=0 | read-only | ignored:kraft
-    Time without a vote after which an election begins anew.
+    How long a candidate waits for votes before it starts a new election.
 controller.quorum.election.backoff.max.ms | int 1000 | >=0 | read-only | ignored:kraft
-    Longest wait before an election is tried again.
+    The maximum delay before an election is retried.
 controller.quorum.fetch.timeout.ms | int 2000 | >=0 | read-only | ignored:kraft
-    Time without a fetch after which the quorum's leader is given up.
+    How long a voter can go without a successful fetch before it starts an election.
 controller.quorum.fetch.max.bytes | int 1048576 | >=1 | read-only | ignored:kraft
-    Bytes of a fetch within the quorum.
+    The size limit of a fetch from the metadata log.
 controller.quorum.fetch.snapshot.max.bytes | int 1048576 | >=1 | read-only | ignored:kraft
-    Bytes of a piece of a snapshot within the quorum.
+    The size limit of one chunk of a metadata snapshot.
 controller.quorum.request.timeout.ms | int 2000 | >=0 | read-only | ignored:kraft
-    Timeout of requests within the quorum.
+    The timeout of requests between voters.
 controller.quorum.retry.backoff.ms | int 20 | >=0 | read-only | ignored:kraft
-    Wait before a request within the quorum is sent again.
+    The delay before a request between voters is retried.
 controller.performance.sample.period.ms | long 60000 | >=100 | read-only* | ignored:kraft
-    How often the quorum's event times are summed up.
+    How often the controller logs statistics about its event processing times.
 controller.performance.always.log.threshold.ms | long 2000 | >=0 | read-only* | ignored:kraft
-    Event time above which the quorum always logs.
+    The processing time above which the controller always logs an event.
 broker.heartbeat.interval.ms | int 2000 |  | read-only | ignored:kraft
-    Time between a broker's heartbeats to the quorum.
+    How often a broker sends a heartbeat to the controller.
 broker.session.timeout.ms | int 9000 |  | read-only | used
-    A broker without heartbeats for this long is taken for dead.
+    How long the metadata quorum waits for a silent broker before it considers the broker dead.
 initial.broker.registration.timeout.ms | int 60000 |  | read-only | ignored:kraft
-    How long a broker tries to register before it stops.
+    How long a new broker tries to register before it exits.
 metadata.log.dir | string null |  | read-only | ignored:kraft
-    Directory of the metadata log.
+    The directory of the metadata log.
 metadata.log.segment.bytes | int 1073741824 | >=8388608 | read-only | ignored:kraft
-    Segment size of the metadata log.
+    The segment size of the metadata log.
 metadata.log.segment.min.bytes | int 8388608 | >=12 | read-only* | ignored:kraft
-    Least segment size of the metadata log.
+    The lower limit for the segment size of the metadata log.
 metadata.log.segment.ms | long 604800000 |  | read-only | ignored:kraft
-    Segment age of the metadata log.
+    The age at which a segment of the metadata log is rolled.
 metadata.log.max.record.bytes.between.snapshots | long 20971520 | >=1 | read-only | ignored:kraft
-    Bytes of the metadata log between two snapshots.
+    The growth of the metadata log that triggers a snapshot.
 metadata.log.max.snapshot.interval.ms | long 3600000 | >=0 | read-only | ignored:kraft
-    Time between two snapshots of the metadata log.
+    The maximum time between snapshots of the metadata log.
 metadata.max.idle.interval.ms | int 500 | >=0 | read-only | ignored:kraft
-    How often an idle quorum writes a no-op.
+    How often an idle controller writes a no-op record.
 metadata.max.retention.bytes | long 104857600 |  | read-only | ignored:kraft
-    Size of metadata log and snapshots above which the oldest go.
+    The total size of the metadata log and its snapshots above which the oldest are deleted.
 metadata.max.retention.ms | long 604800000 |  | read-only | ignored:kraft
-    Age of metadata log and snapshots above which they go.
+    The age after which metadata segments and snapshots are deleted.
 internal.metadata.delete.delay.millis | long 60000 |  | read-only* | ignored:kraft
-    How long deleted files of the metadata log stay.
+    How long a deleted file of the metadata log stays on disk.
 internal.metadata.log.segment.bytes | int null |  | read-only* | ignored:kraft
-    Segment size of the metadata log, for Kafka's own tests.
+    The segment size of the metadata log in Kafka's own tests.
 internal.metadata.max.batch.size.in.bytes | int 8388608 |  | read-only* | ignored:kraft
-    Largest batch of the metadata log.
+    The maximum batch size in the metadata log.
 
 # ZooKeeper
 zookeeper.connect | string null |  | read-only | used
-    HOST:PORT,HOST:PORT/CHROOT of a ZooKeeper ensemble that keeps the metadata; unset: this broker does.
+    The ZooKeeper ensemble that stores the metadata, as HOST:PORT,HOST:PORT/CHROOT. By default the store is embedded.
 zookeeper.session.timeout.ms | int 18000 |  | read-only | used
-    How long the ensemble waits for this broker before others may take over.
+    The ZooKeeper session timeout. When the session expires, other brokers take over this broker's partitions.
 zookeeper.connection.timeout.ms | int null |  | read-only | used
-    How long a start waits for the ensemble; unset: until it is there.
+    How long startup waits for a connection to ZooKeeper. By default it waits indefinitely.
 zookeeper.max.in.flight.requests | int 10 | >=1 | read-only | ignored:zookeeper
-    Requests sent before an answer is awaited.
-zookeeper.set.acl | boolean false |  | read-only | refused:protection
-    Let nobody else write the znodes.
+    The maximum number of unanswered requests to ZooKeeper.
+zookeeper.set.acl | boolean false |  | read-only | refused:security
+    Whether znodes are created with ACLs that let only the brokers modify them.
 zookeeper.clientCnxnSocket | string null |  | read-only | ignored:zookeeper
-    Java class of the connection.
+    The Java class of ZooKeeper's client socket.
 zookeeper.metadata.migration.enable | boolean false |  | read-only | ignored:zookeeper
-    Move the metadata from ZooKeeper to a quorum.
+    Enables Kafka's migration of the metadata from ZooKeeper to KRaft.
 zookeeper.metadata.migration.min.batch.size | int 200 | >=1 | read-only* | ignored:zookeeper
-    Records of such a move in one batch.
+    The minimum batch size during a migration to KRaft.
 zookeeper.ssl.client.enable | boolean false |  | read-only | used
-    Use TLS towards the ensemble.
+    Whether the broker uses TLS to connect to `zookeeper.connect`.
 zookeeper.ssl.cipher.suites | list null |  | read-only | used
-    Cipher suites that are allowed towards the ensemble; unset: OpenSSL's choice.
-zookeeper.ssl.crl.enable | boolean false |  | read-only | refused:protection
-    Look at revocation lists.
-zookeeper.ssl.ocsp.enable | boolean false |  | read-only | refused:protection
-    Ask for revocations online.
+    The cipher suites allowed for connections to ZooKeeper. The default is OpenSSL's list.
+zookeeper.ssl.crl.enable | boolean false |  | read-only | refused:security
+    Whether ZooKeeper's certificate is checked against revocation lists.
+zookeeper.ssl.ocsp.enable | boolean false |  | read-only | refused:security
+    Whether ZooKeeper's certificate is checked for revocation with OCSP.
 zookeeper.ssl.enabled.protocols | list null |  | read-only | used
-    TLS versions that are spoken with the ensemble; unset: OpenSSL's choice.
+    The TLS versions allowed for connections to ZooKeeper. The default is OpenSSL's list.
 zookeeper.ssl.protocol | string TLSv1.2 |  | read-only | ignored:java
-    Name of Java's TLS implementation; zookeeper.ssl.enabled.protocols has the versions.
+    The name of Java's TLS context. Use `zookeeper.ssl.enabled.protocols` to select TLS versions.
 zookeeper.ssl.endpoint.identification.algorithm | string HTTPS |  | read-only | used
-    Check the names of the ensemble's hosts; empty: do not.
+    Enables host name verification of ZooKeeper's certificate. An empty value disables it.
 zookeeper.ssl.keystore.location | string null |  | read-only | used
-    File with the key and the certificates that this broker shows the ensemble: PEM, PKCS12 or JKS.
+    The file with the private key and certificates that the broker presents to ZooKeeper: PEM, PKCS12 or JKS.
 zookeeper.ssl.keystore.password | password null |  | read-only | used
-    Password of that file, or of the key in it.
-zookeeper.ssl.keystore.type | string null |  | read-only | ignored:seen
-    Format of that file.
+    The password of the key store for ZooKeeper, or of the key in it.
+zookeeper.ssl.keystore.type | string null |  | read-only | ignored:detected
+    The format of the key store for ZooKeeper.
 zookeeper.ssl.truststore.location | string null |  | read-only | used
-    File with the certificates to trust for the ensemble: PEM, PKCS12 or JKS; unset: the system's.
+    The file with the CAs to trust for ZooKeeper: PEM, PKCS12 or JKS. The default is the system's CAs.
 zookeeper.ssl.truststore.password | password null |  | read-only | used
-    Password of that file, if it is PKCS12 or JKS.
-zookeeper.ssl.truststore.type | string null |  | read-only | ignored:seen
-    Format of that file.
+    The password of a PKCS12 or JKS trust store for ZooKeeper.
+zookeeper.ssl.truststore.type | string null |  | read-only | ignored:detected
+    The format of the trust store for ZooKeeper.
 
-# tiered storage
+# Tiered storage
 remote.log.storage.system.enable | boolean false |  | read-only | ignored:tiered
-    Keep older segments in a remote store.
+    Enables tiered storage, which moves older segments to a remote store.
 remote.log.storage.manager.class.name | string null |  | read-only | ignored:tiered
-    Java class of the remote store.
+    The Java class that accesses remote storage.
 remote.log.storage.manager.class.path | string null |  | read-only | ignored:tiered
-    Where that class is found.
+    The class path of the remote storage manager.
 remote.log.storage.manager.impl.prefix | string rsm.config. |  | read-only | ignored:tiered
-    Prefix of that class's own settings.
+    The prefix of the remote storage manager's own settings.
 remote.log.metadata.manager.class.name | string org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager |  | read-only | ignored:tiered
-    Java class that keeps the list of remote segments.
+    The Java class that tracks the remote segments.
 remote.log.metadata.manager.class.path | string null |  | read-only | ignored:tiered
-    Where that class is found.
+    The class path of the remote log metadata manager.
 remote.log.metadata.manager.impl.prefix | string rlmm.config. |  | read-only | ignored:tiered
-    Prefix of that class's own settings.
+    The prefix of the remote log metadata manager's own settings.
 remote.log.metadata.manager.listener.name | string null |  | read-only | ignored:tiered
-    Listener that it uses.
+    The listener to which the remote log metadata manager connects.
 remote.log.metadata.custom.metadata.max.bytes | int 128 | >=0 | read-only | ignored:tiered
-    Longest note on a remote segment.
+    The size limit of the custom metadata of a remote segment.
 remote.log.index.file.cache.total.size.bytes | long 1073741824 | >=1 | cluster-wide | ignored:tiered
-    Disk for indexes of remote segments.
+    The disk space for caching the indexes of remote segments.
 remote.log.index.file.cache.ttl.ms | long 900000 | >=-1 | read-only* | ignored:tiered
-    How long such indexes are kept.
+    How long the indexes of remote segments stay in the cache.
 remote.log.manager.thread.pool.size | int 2 | >=1 | read-only | ignored:tiered
-    Threads for remote segments.
+    The number of threads that manage remote segments.
 remote.log.manager.copier.thread.pool.size | int 10 | >=1 | cluster-wide | ignored:tiered
-    Threads that copy segments away.
+    The number of threads that upload segments.
 remote.log.manager.expiration.thread.pool.size | int 10 | >=1 | cluster-wide | ignored:tiered
-    Threads that delete remote segments.
+    The number of threads that delete expired remote segments.
 remote.log.manager.follower.thread.pool.size | int 2 | >=1 | cluster-wide | ignored:tiered
-    Threads of followers.
+    The number of threads that track remote segments for followers.
 remote.log.manager.task.interval.ms | long 30000 | >=1 | read-only | ignored:tiered
-    How often segments are looked at.
+    How often segments are checked for upload and expiry.
 remote.log.manager.task.retry.backoff.ms | long 500 | >=1 | read-only* | ignored:tiered
-    Wait before a retry.
+    The initial delay before a failed remote storage task is retried.
 remote.log.manager.task.retry.backoff.max.ms | long 30000 | >=1 | read-only* | ignored:tiered
-    Longest wait before a retry.
+    The maximum delay before a failed remote storage task is retried.
 remote.log.manager.task.retry.jitter | double 0.2 | 0..0.5 | read-only* | ignored:tiered
-    Spread of that wait.
+    The random variation of the delay before a remote storage task is retried.
 remote.log.manager.copy.max.bytes.per.second | long 9223372036854775807 | >=1 | cluster-wide | ignored:tiered
-    Bytes a second for copies.
+    The rate limit for uploads to remote storage.
 remote.log.manager.copy.quota.window.num | int 11 | >=1 | read-only | ignored:tiered
-    Samples over which copies are measured.
+    The number of samples over which the upload rate is measured.
 remote.log.manager.copy.quota.window.size.seconds | int 1 | >=1 | read-only | ignored:tiered
-    Length of one sample of copies.
+    The duration of one sample of the upload rate.
 remote.log.manager.fetch.max.bytes.per.second | long 9223372036854775807 | >=1 | cluster-wide | ignored:tiered
-    Bytes a second for remote reads.
+    The rate limit for reads from remote storage.
 remote.log.manager.fetch.quota.window.num | int 11 | >=1 | read-only | ignored:tiered
-    Samples over which remote reads are measured.
+    The number of samples over which the remote read rate is measured.
 remote.log.manager.fetch.quota.window.size.seconds | int 1 | >=1 | read-only | ignored:tiered
-    Length of one sample of remote reads.
+    The duration of one sample of the remote read rate.
 remote.log.reader.threads | int 10 | >=1 | cluster-wide | ignored:tiered
-    Threads that read remotely.
+    The number of threads that read from remote storage.
 remote.log.reader.max.pending.tasks | int 100 | >=1 | read-only | ignored:tiered
-    Remote reads that may wait.
+    The maximum number of queued remote reads.
 remote.fetch.max.wait.ms | int 500 | >=1 | cluster-wide | ignored:tiered
-    Longest wait for a remote read.
+    How long a fetch request waits for a remote read.
 remote.list.offsets.request.timeout.ms | long 30000 | >=1 | cluster-wide | ignored:tiered
-    Longest wait for a remote search by time.
+    How long a ListOffsets request waits for remote storage.
 """

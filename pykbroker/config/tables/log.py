@@ -1,142 +1,139 @@
-"""Broker settings of topics and logs: what a new topic gets, segments, flushing, retention, compaction.
-
-The form of a row stands at the head of `pykbroker.config.setting`.
-"""
+"""Broker settings for topics, logs, retention and compaction. `pykbroker.config.setting` describes the row format."""
 
 from __future__ import annotations
 
 ROWS = """
-# topics: what a new one gets
+# Topics
 auto.create.topics.enable | boolean true |  | read-only | used
-    A client's first mention of a topic creates it.
+    Whether a Metadata request for an unknown topic can create that topic.
 num.partitions | int 1 | >=1 | read-only | used
-    Partitions of a topic that is created without a count.
+    The partition count of a topic that is created without one.
 default.replication.factor | int 1 |  | read-only | used
-    Replicas of a topic that is created without a factor; with more than the brokers alive it is not created.
+    The replication factor of a topic that is created without one. Creation fails if there are too few brokers.
 delete.topic.enable | boolean true |  | read-only | used
-    DeleteTopics may delete; false answers TOPIC_DELETION_DISABLED.
+    Whether topics can be deleted. If not, DeleteTopics fails with TOPIC_DELETION_DISABLED.
 min.insync.replicas | int 1 | >=1 | cluster-wide | used
-    In-sync replicas that an acks=all write needs, else NOT_ENOUGH_REPLICAS.
+    The smallest ISR that accepts writes with `acks=all`. Below it, they fail with NOT_ENOUGH_REPLICAS.
 unclean.leader.election.enable | boolean false |  | cluster-wide | used
-    A replica out of sync may lead when no other is left, at the price of lost records.
+    Whether an out-of-sync replica can become leader when no in-sync replica is available. This can lose records.
 unclean.leader.election.interval.ms | long 300000 | >=1 | read-only* | ignored:kraft
-    How often partitions without a leader are looked at for an unclean election.
+    How often the controller checks leaderless partitions for an unclean election.
 max.request.partition.size.limit | int 2000 | >=1 | read-only | used
-    Most partitions that one DescribeTopicPartitions or similar request may ask for.
+    The maximum number of partitions in one DescribeTopicPartitions response.
 
-# log: where and how records lie on disk
+# Log directories, segments and record format
 log.dir | list pykbroker-data/log kafka=/tmp/kafka-logs |  | read-only | used
-    The data directory, when log.dirs is not set.
+    The log directory, if `log.dirs` is not set.
 log.dirs | list null |  | read-only | used
-    Data directories, separated by commas; partitions are spread over them.
+    A comma-separated list of log directories. Partitions are spread across them.
 cordoned.log.dirs | list '' |  | per-broker | used
-    Data directories that get no new partitions, with their absolute paths; * for all.
+    The absolute paths of log directories that get no new partitions, or * for all.
 log.dir.failure.timeout.ms | long 30000 | >=1 | read-only | ignored:kraft
-    How long a broker may fail to report a broken data directory before it stops.
+    How long a broker tries to report a failed log directory to the controller before it exits.
 log.segment.bytes | int 1073741824 | >=14 | cluster-wide | used
-    Size at which a segment file is closed and the next one begun.
+    The size at which the active segment is rolled.
 log.roll.ms | long null |  | cluster-wide | used
-    Age in milliseconds at which a segment is closed; comes before log.roll.hours.
+    The age in milliseconds at which the active segment is rolled. It overrides `log.roll.hours`.
 log.roll.hours | int 168 | >=1 | read-only | used
-    Age in hours at which a segment is closed.
+    The age in hours at which the active segment is rolled.
 log.roll.jitter.ms | long null |  | cluster-wide | used
-    Spread of the segment age in milliseconds, so that not all logs roll at once.
+    The maximum random reduction of the roll time in milliseconds, so that logs do not all roll at once.
 log.roll.jitter.hours | int 0 | >=0 | read-only | used
-    Spread of the segment age in hours, so that not all logs roll at once.
+    The maximum random reduction of the roll time in hours, so that logs do not all roll at once.
 log.index.interval.bytes | int 4096 | >=0 | cluster-wide | used
-    Bytes of log between two entries of the offset index.
+    The number of log bytes between two entries of the offset index.
 log.index.size.max.bytes | int 10485760 | >=4 | cluster-wide | used
-    Size at which an index is full and its segment is closed.
+    The maximum size of an index file. A segment is rolled when its index is full.
 log.preallocate | boolean false |  | cluster-wide | used
-    Give a segment's file its full length when it is created; the disk is used as records come.
+    Whether a new segment file is created at its full length. The file is sparse, so it reserves no disk space.
 log.flush.interval.messages | long 9223372036854775807 | >=1 | cluster-wide | used
-    Records after which a log is forced to disk.
+    The log is flushed to disk when this many records are unflushed.
 log.flush.interval.ms | long null |  | cluster-wide | used
-    Age of the oldest unforced record at which a log is forced to disk.
+    The log is flushed to disk when its oldest unflushed record reaches this age.
 log.flush.scheduler.interval.ms | long 9223372036854775807 |  | read-only | used
-    How often logs are looked at for records that are due to be forced to disk.
+    How often the broker checks whether logs are due to be flushed.
 log.flush.offset.checkpoint.interval.ms | int 60000 | >=0 | read-only | used
-    How often the recovery points are written, which shorten recovery after a crash.
-log.flush.start.offset.checkpoint.interval.ms | int 60000 | >=0 | read-only | ignored:joined
-    How often the log start offsets are written.
+    How often the recovery points are written to disk. They shorten recovery after a crash.
+log.flush.start.offset.checkpoint.interval.ms | int 60000 | >=0 | read-only | ignored:combined
+    How often the log start offsets are written to disk.
 log.initial.task.delay.ms | long 30000 | >=0 | read-only* | used
-    Wait after the start before logs are first looked at for segments to delete.
+    The delay between startup and the first retention check.
 log.segment.delete.delay.ms | long 60000 | >=0 | cluster-wide | used
-    How long a deleted segment file stays, renamed, before it is unlinked.
+    How long a deleted segment's files stay on disk, under a new name, before they are removed.
 log.message.timestamp.type | string CreateTime | one of CreateTime, LogAppendTime | cluster-wide | used
-    Whether a record keeps its producer's time (CreateTime) or gets the broker's (LogAppendTime).
+    Whether records keep the producer's timestamp (CreateTime) or get the broker's (LogAppendTime).
 log.message.timestamp.before.max.ms | long 9223372036854775807 | >=0 | cluster-wide | used
-    How far a record's time may lie in the past; beyond it answers INVALID_TIMESTAMP.
+    How far in the past a record's timestamp may be. Older records are rejected with INVALID_TIMESTAMP.
 log.message.timestamp.after.max.ms | long 3600000 | >=0 | cluster-wide | used
-    How far a record's time may lie in the future; beyond it answers INVALID_TIMESTAMP.
+    How far in the future a record's timestamp may be. Later records are rejected with INVALID_TIMESTAMP.
 log.message.timestamp.difference.max.ms | long 9223372036854775807 | >=0 | cluster-wide | ignored:format
-    Old name for both time bounds at once; the two newer settings act.
+    The former limit for timestamps in both the past and the future.
 log.message.format.version | string 3.0-IV1 |  | read-only | ignored:format
-    Record format on disk; always version 2 here.
+    The record format on disk. pykbroker always writes version 2.
 log.message.downconversion.enable | boolean true |  | cluster-wide | used
-    Rewrite batches for consumers of Kafka before 0.11 (Fetch v0 to v3); false answers UNSUPPORTED_VERSION to them.
+    Whether batches are converted for consumers older than Kafka 0.11. If not, they get UNSUPPORTED_VERSION.
 message.max.bytes | int 1048588 | >=0 | cluster-wide | used
-    Largest record batch that a topic takes, after compression.
+    The maximum size of a record batch, after compression.
 max.decompressed.message.bytes | int 2147483639 | 1..2147483639 | cluster-wide | used
-    Largest record that a compressed batch may hold, unpacked. If set, compressed batches are unpacked to look.
+    The maximum uncompressed size of a record in a compressed batch. If it is set, the broker decompresses to check.
 compression.type | string producer | one of uncompressed, zstd, lz4, snappy, gzip, producer | cluster-wide | used
-    Codec in which batches are stored; `producer` keeps them as they were sent.
+    The codec with which batches are stored. `producer` keeps the codec that the producer used.
 compression.gzip.level | int -1 | 1..9 or -1 | cluster-wide | used
-    Level at which this broker compresses with gzip.
+    The level at which the broker compresses with gzip.
 compression.lz4.level | int 9 | 1..17 | cluster-wide | used
-    Level at which this broker compresses with lz4.
+    The level at which the broker compresses with lz4.
 compression.zstd.level | int 3 | -131072..22 | cluster-wide | used
-    Level at which this broker compresses with zstd.
+    The level at which the broker compresses with zstd.
 num.recovery.threads.per.data.dir | int 2 | >=1 | cluster-wide | used
-    Threads that recover logs at start, for each data directory.
-num.replica.alter.log.dirs.threads | int null |  | read-only | ignored:later
-    Threads that move replicas between data directories.
+    The number of threads per log directory that recover logs at startup.
+num.replica.alter.log.dirs.threads | int null |  | read-only | ignored:runtime
+    The number of threads that move replicas between log directories.
 
-# log: of pykbroker alone
+# Record validation
 pykbroker.validate.all.records | boolean false |  | cluster-wide | used
-    Look into every produced batch as Kafka does: at compressed records too, and at the largest timestamp it states.
+    Whether every produced batch is validated as in Kafka, including compressed records and the maximum timestamp.
 
-# log: retention and compaction
+# Retention and compaction
 log.cleanup.policy | list delete | any of compact, delete | cluster-wide | used
-    What happens to old segments: `delete`, `compact`, both, or neither.
+    How old records are removed: `delete` applies retention, and `compact` keeps each key's latest. Both or none work.
 log.retention.ms | long null |  | cluster-wide | used
-    Age in milliseconds after which segments are deleted, -1 for never; comes before minutes and hours.
+    The age in milliseconds after which segments are deleted, or -1 for no limit. It overrides minutes and hours.
 log.retention.minutes | int null |  | read-only | used
-    Age in minutes after which segments are deleted; comes before log.retention.hours.
+    The age in minutes after which segments are deleted. It overrides `log.retention.hours`.
 log.retention.hours | int 168 |  | read-only | used
-    Age in hours after which segments are deleted.
+    The age in hours after which segments are deleted.
 log.retention.bytes | long -1 |  | cluster-wide | used
-    Size of a partition above which its oldest segments are deleted; -1 for no bound.
+    The size of a partition above which its oldest segments are deleted. -1 means no limit.
 log.retention.check.interval.ms | long 300000 | >=1 | read-only | used
-    How often logs are looked at for segments to delete.
+    How often the broker checks for segments to delete.
 log.local.retention.ms | long -2 | >=-2 | cluster-wide | ignored:tiered
-    Age after which segments are dropped locally once they are in the remote tier.
+    The age after which the local copy of a segment in remote storage is deleted.
 log.local.retention.bytes | long -2 | >=-2 | cluster-wide | ignored:tiered
-    Local size above which segments are dropped once they are in the remote tier.
+    The local size of a partition above which the local copies of segments in remote storage are deleted.
 log.remote.copy.lag.ms | long 0 | >=-1 | cluster-wide | ignored:tiered
-    Age at which a segment is copied to the remote tier; -1 for that up to which it is kept here, too.
+    The age at which a segment is uploaded to remote storage. -1 uses the local retention time.
 log.remote.copy.lag.bytes | long -1 | >=-1 | cluster-wide | ignored:tiered
-    Bytes behind a segment at which it is copied to the remote tier; -1 for those that are kept here, too.
+    How much newer data must exist before a segment is uploaded to remote storage. -1 uses the local retention size.
 log.cleaner.enable | boolean true |  | read-only | used
-    Whether compaction runs at all.
+    Whether the log cleaner runs. Without it, topics are not compacted.
 log.cleaner.threads | int 1 | >=0 | cluster-wide | used
-    Logs that are compacted at the same time, each in a thread.
+    The number of logs that are compacted at the same time, each in its own thread.
 log.cleaner.io.max.bytes.per.second | double 1.7976931348623157E308 |  | cluster-wide | used
-    Bound on what compaction reads and writes together.
+    The limit on the log cleaner's combined read and write rate.
 log.cleaner.io.buffer.size | int 524288 | >=0 | cluster-wide | ignored:runtime
-    Memory for the buffers in which compaction reads and writes.
+    The memory for the log cleaner's I/O buffers.
 log.cleaner.io.buffer.load.factor | double 0.9 |  | cluster-wide | ignored:runtime
-    How full the key table of compaction may get.
+    The maximum load factor of the log cleaner's offset map.
 log.cleaner.dedupe.buffer.size | long 134217728 |  | cluster-wide | used
-    Memory for the key table of compaction.
+    The memory for the log cleaner's offset maps, shared by all of its threads.
 log.cleaner.backoff.ms | long 15000 | >=0 | cluster-wide | used
-    Wait of the cleaner when no log is worth cleaning.
+    How long the log cleaner sleeps when no log needs compaction.
 log.cleaner.min.cleanable.ratio | double 0.5 | 0..1 | cluster-wide | used
-    Share of a log that must be uncleaned before it is compacted.
+    The fraction of a log that must be uncompacted before the log cleaner compacts it.
 log.cleaner.delete.retention.ms | long 86400000 | >=0 | cluster-wide | used
-    How long tombstones and transaction markers of a compacted topic can still be read.
+    How long tombstones and transaction markers stay readable in a compacted topic.
 log.cleaner.min.compaction.lag.ms | long 0 | >=0 | cluster-wide | used
-    Age that a record reaches before it may be compacted away.
+    The minimum age of a record before compaction can remove it.
 log.cleaner.max.compaction.lag.ms | long 9223372036854775807 | >=1 | cluster-wide | used
-    Age at which a record makes its log due for compaction.
+    The age at which an uncompacted record makes its log due for compaction.
 """

@@ -1,6 +1,6 @@
-"""Broker settings of the broker itself: its number, listeners, connections, fetching, quotas, metrics, plug-ins.
+"""Broker settings for the broker's identity, listeners, connections, fetching, quotas, metrics and plugins.
 
-The form of a row stands at the head of `pykbroker.config.setting`.
+`pykbroker.config.setting` describes the row format.
 """
 
 # ruff: noqa: E501 - a row is one line
@@ -8,139 +8,139 @@ The form of a row stands at the head of `pykbroker.config.setting`.
 from __future__ import annotations
 
 ROWS = """
-# the broker itself
+# Broker identity and startup
 broker.id | int 0 kafka=-1 | >=0 | read-only | used
-    Number of this broker in the cluster.
+    The ID of this broker, which must be unique in the cluster.
 node.id | int 0 kafka=null | >=0 | read-only | used
-    Number of this broker, as Kafka without ZooKeeper calls it; the same as broker.id.
+    The KRaft name for `broker.id`. Set either one.
 broker.id.generation.enable | boolean true |  | read-only | ignored:zookeeper
-    Let ZooKeeper hand out broker numbers.
+    Whether a broker without an ID gets one from ZooKeeper.
 reserved.broker.max.id | int 1000 | >=0 | read-only | ignored:zookeeper
-    Highest broker number that a person may give when numbers are handed out.
+    The highest broker ID that can be configured when IDs are also generated.
 broker.rack | string null |  | read-only | used
-    Rack of this broker, which clients and replica placement may look at.
+    The rack of this broker, for rack-aware replica placement and for clients.
 background.threads | int 10 | >=1 | cluster-wide | ignored:runtime
-    Threads for chores.
-server.max.startup.time.ms | long 9223372036854775807 | >=0 | read-only* | ignored:runtime
-    How long a start may take.
+    The number of threads for background tasks.
+server.max.startup.time.ms | long 9223372036854775807 | >=0 | read-only* | ignored:kraft
+    How long a KRaft node may take to start.
 unstable.api.versions.enable | boolean false |  | read-only* | ignored:format
-    Serve request versions that are still under development.
+    Whether API versions that are still in development are enabled.
 unstable.feature.versions.enable | boolean false |  | read-only* | ignored:format
-    Allow feature levels that are still under development.
+    Whether feature levels that are still in development are enabled.
 
-# listeners and connections
+# Listeners and connections
 listeners | list PLAINTEXT://127.0.0.1:9092 kafka=PLAINTEXT://:9092 |  | per-broker | used
-    Addresses to listen on, NAME://HOST:PORT separated by commas.
+    The addresses to listen on, as a comma-separated list of NAME://HOST:PORT. A change needs a restart.
 advertised.listeners | list null |  | read-only | used
-    Addresses told to clients; not set: the name on which it listens, or else the address at which a client reached it.
+    The addresses that clients are given. The default is the listener's host name, or else the address a client used.
 listener.security.protocol.map | string SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT |  | per-broker | used
-    Security protocol of each listener name; one that is itself a protocol needs no entry.
+    The security protocol of each listener, as NAME:PROTOCOL. A name that is itself a protocol needs no entry.
 inter.broker.listener.name | string null |  | read-only | used
-    Listener on which brokers talk to each other.
+    The listener that brokers use to connect to each other.
 security.inter.broker.protocol | string PLAINTEXT | one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL | read-only | used
-    Security protocol between brokers, where inter.broker.listener.name does not say it.
-control.plane.listener.name | string null |  | read-only | ignored:later
-    Listener kept for the controller's requests.
+    The security protocol between brokers, if `inter.broker.listener.name` is not set.
+control.plane.listener.name | string null |  | read-only | ignored:unsupported
+    A dedicated listener for controller requests. pykbroker sends them to the inter-broker listener.
 early.start.listeners | list null |  | read-only | ignored:kraft
-    Listeners opened before the authorizer is ready.
+    The listeners that open before the authorizer is ready.
 num.network.threads | int 3 | >=1 | cluster-wide | ignored:runtime
-    Threads that read and write sockets.
+    The number of threads for socket I/O.
 num.io.threads | int 8 | >=1 | cluster-wide | ignored:runtime
-    Threads that handle requests.
+    The number of request handler threads.
 queued.max.requests | int 500 | >=1 | read-only | ignored:runtime
-    Requests that may wait for a handler; here a connection's requests wait in its own socket.
+    The size of Kafka's request queue. In pykbroker, a connection's requests wait in its own socket.
 queued.max.request.bytes | long 134217728 kafka=-1 |  | read-only | used
-    Bytes of requests and answers that all connections hold; above it, who holds most for longest is closed.
-request.timeout.ms | int 30000 |  | read-only | ignored:later
-    How long a broker waits for another's answer.
+    The memory limit for the buffered requests and responses of all connections. Above it, the worst holder is closed.
+request.timeout.ms | int 30000 |  | read-only | ignored:fixed
+    How long a broker waits for a response from another broker.
 socket.request.max.bytes | int 104857600 | >=1 | read-only | used
-    Longest request; a longer one closes the connection.
+    The maximum size of a request. A larger request closes the connection.
 socket.listen.backlog.size | int 4096 kafka=50 | >=1 | read-only | used
-    Connections that may wait to be accepted.
+    The number of connections that can wait to be accepted.
 socket.send.buffer.bytes | int 102400 |  | read-only | used
-    Size of a socket's send buffer; -1 leaves it to the system.
+    The size of a socket's send buffer. -1 lets the operating system choose.
 socket.receive.buffer.bytes | int -1 kafka=102400 |  | read-only | used
-    Size of a socket's receive buffer. -1 lets the operating system tune it, so that a large batch needs fewer reads.
-socket.connection.setup.timeout.ms | long 10000 |  | read-only | ignored:later
-    Wait for a connection to another broker.
-socket.connection.setup.timeout.max.ms | long 30000 |  | read-only | ignored:later
-    Longest wait for a connection to another broker, after failures.
+    The size of a socket's receive buffer. -1 lets the operating system tune it, so a large batch needs fewer reads.
+socket.connection.setup.timeout.ms | long 10000 |  | read-only | ignored:fixed
+    The initial timeout for connecting to another broker.
+socket.connection.setup.timeout.max.ms | long 30000 |  | read-only | ignored:fixed
+    The maximum timeout for connecting to another broker, after repeated failures.
 connections.max.idle.ms | long 600000 |  | read-only | used
-    A connection without requests for this long is closed.
+    The broker closes a connection that has been idle for this long.
 connection.failed.authentication.delay.ms | int 100 | >=0 | read-only | used
-    Wait before a failed login is answered.
+    The delay before the broker responds to a failed authentication.
 max.connections | int 2147483647 | >=0 | cluster-wide | used
-    Most connections at once.
+    The maximum number of open connections.
 max.connections.per.ip | int 2147483647 | >=0 | cluster-wide | used
-    Most connections from one address.
+    The maximum number of connections from one IP address.
 max.connections.per.ip.overrides | string '' |  | cluster-wide | used
-    Exceptions to max.connections.per.ip, as host:count separated by commas.
+    Exceptions to `max.connections.per.ip`, as a comma-separated list of HOST:COUNT.
 max.connection.creation.rate | int 2147483647 | >=0 | cluster-wide | used
-    Most new connections a second, of the broker or of a listener; above it, those who come wait.
+    The maximum number of new connections per second, for the broker or one listener. Further connections wait.
 
-# fetching
+# Fetch requests
 fetch.max.bytes | int 57671680 | >=1024 | read-only | used
-    Most bytes of one Fetch answer, whatever the client allows.
+    The size limit of a Fetch response, even if the client allows more.
 max.incremental.fetch.session.cache.slots | int 1000 | >=0 | read-only | used
-    Fetch sessions that are kept.
+    The maximum number of incremental fetch sessions.
 fetch.purgatory.purge.interval.requests | int 1000 |  | read-only | ignored:runtime
-    Finished waits after which Kafka's list of waiting fetches is swept.
+    How many fetch requests complete between purges of Kafka's purgatory.
 producer.purgatory.purge.interval.requests | int 1000 |  | read-only | ignored:runtime
-    Finished waits after which Kafka's list of waiting produces is swept.
+    How many produce requests complete between purges of Kafka's purgatory.
 delete.records.purgatory.purge.interval.requests | int 1 |  | read-only | ignored:runtime
-    Finished waits after which Kafka's list of waiting deletions is swept.
+    How many DeleteRecords requests complete between purges of Kafka's purgatory.
 
-# quotas
+# Quotas and throttling
 quota.window.num | int 11 | >=1 | read-only | used
-    Samples over which a client's rate is measured.
+    The number of samples over which a client's rate is measured.
 quota.window.size.seconds | int 1 | >=1 | read-only | used
-    Length of one sample of a client's rate; also the longest pause for the broker's time.
+    The duration of one sample of a client's rate. It is also the longest throttle time for `request_percentage`.
 replication.quota.window.num | int 11 | >=1 | read-only | ignored:runtime
-    Samples over which replication is measured.
+    The number of samples over which the replication rate is measured.
 replication.quota.window.size.seconds | int 1 | >=1 | read-only | ignored:runtime
-    Length of one sample of replication.
+    The duration of one sample of the replication rate.
 alter.log.dirs.replication.quota.window.num | int 11 | >=1 | read-only | ignored:runtime
-    Samples over which moves between data directories are measured.
+    The number of samples over which the rate of log directory moves is measured.
 alter.log.dirs.replication.quota.window.size.seconds | int 1 | >=1 | read-only | ignored:runtime
-    Length of one sample of moves between data directories.
+    The duration of one sample of the rate of log directory moves.
 controller.quota.window.num | int 11 | >=1 | read-only | used
-    Samples for whose time changes of topics may be saved up.
+    The number of samples over which unused `controller_mutation_rate` quota accumulates for a burst.
 controller.quota.window.size.seconds | int 1 | >=1 | read-only | used
-    Length of one of these samples.
+    The duration of one sample for `controller_mutation_rate`.
 client.quota.callback.class | class null |  | read-only | refused:class
-    Java class that decides quotas.
+    The Java class that computes client quotas.
 leader.replication.throttled.rate | long 9223372036854775807 | >=0 | cluster-wide* | used
-    Bytes a second that throttled partitions may send to followers.
+    The rate limit, in bytes per second, for sending throttled replicas to followers.
 follower.replication.throttled.rate | long 9223372036854775807 | >=0 | cluster-wide* | used
-    Bytes a second that throttled partitions may fetch from leaders.
+    The rate limit, in bytes per second, for fetching throttled replicas from leaders.
 replica.alter.log.dirs.io.max.bytes.per.second | long 9223372036854775807 | >=0 | cluster-wide* | used
-    Bytes a second for moves between data directories.
+    The rate limit for moving replicas between log directories.
 
-# metrics, telemetry and plug-ins
+# Metrics, telemetry and plugins
 pykbroker.metrics.listen | string null |  | read-only | used
-    HOST:PORT, SSL://HOST:PORT or a port of the loopback, where /metrics, /ready and /live are served; not set: nowhere.
+    Where to serve /metrics, /ready and /live: HOST:PORT, SSL://HOST:PORT or a loopback port. Off by default.
 metrics.num.samples | int 2 | >=1 | read-only | ignored:runtime
-    Samples over which a metric is computed.
+    The number of samples from which Kafka computes a metric.
 metrics.sample.window.ms | long 30000 | >=1 | read-only | ignored:runtime
-    Length of one sample of a metric.
+    The duration of one sample of a metric.
 metrics.recording.level | string INFO |  | read-only | ignored:runtime
-    How detailed the metrics of Kafka's process are.
+    The level of detail of Kafka's metrics.
 metric.reporters | list org.apache.kafka.common.metrics.JmxReporter |  | cluster-wide | ignored:runtime
-    Java classes that get the metrics.
+    The Java classes that receive Kafka's metrics.
 auto.include.jmx.reporter | boolean true |  | read-only | ignored:runtime
-    Always add the JMX reporter.
+    Whether the JMX reporter is always enabled.
 kafka.metrics.reporters | list '' |  | read-only | ignored:runtime
-    Java classes that get the older metrics.
+    The Java classes that receive Kafka's Yammer metrics.
 kafka.metrics.polling.interval.secs | int 10 | >=1 | read-only | ignored:runtime
-    How often the older metrics are gathered.
+    How often the Yammer metrics are polled.
 telemetry.max.bytes | int 1048576 | >=1 | read-only | used
-    Largest push of metrics that a client may send.
+    The maximum size of one push of client metrics (KIP-714).
 create.topic.policy.class.name | class null |  | read-only | refused:class
-    Java class that may forbid new topics.
+    The Java class that can reject the creation of topics.
 alter.config.policy.class.name | class null |  | read-only | refused:class
-    Java class that may forbid changes of settings.
+    The Java class that can reject configuration changes.
 alter.config.policy.kraft.compatibility.enable | boolean false |  | read-only | ignored:kraft
-    Which form of values the policy for changes gets.
+    Whether the config policy receives its values in the form that KRaft uses.
 config.providers | list '' |  | cluster-wide | used
-    Names of who fills in ${...} in values at the start: Kafka's own classes for files, folders and variables.
+    The names of the config providers that resolve ${...} placeholders at startup. Kafka's built-in ones work.
 """

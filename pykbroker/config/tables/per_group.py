@@ -1,4 +1,4 @@
-"""The settings of a group, new with Kafka 3.9 and 4. The form of a row: see the head of `pykbroker.config.setting`."""
+"""The settings of a group. `pykbroker.config.setting` describes the row format."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ streams.session.timeout.ms streams.heartbeat.interval.ms streams.assignment.inte
 streams.num.warmup.replicas streams.acceptable.recovery.lag streams.task.offset.interval.ms
 streams.assignor.offload.enable streams.rack.aware.assignment.tags
 """
-"""What a setting of brokers says alike, behind `group.`."""
+"""The group settings whose rows are copied from the broker setting with the prefix `group.`."""
 
 ROWS = """
-# groups
+# Group overrides
 share.record.lock.duration.ms | int 30000 | >=1000 | dynamic | used
-    How long a record is held for the consumer that got it.
+    How long a record stays locked for the share consumer that acquired it.
 share.delivery.count.limit | int 5 | >=2 | dynamic | used
-    How often a record is handed out before it is given up.
+    The maximum number of times that a share group delivers a record.
 share.partition.max.record.locks | int 2000 | >=100 | dynamic | used
-    Records of one partition that may be held at once.
+    The maximum number of in-flight records per share partition.
 share.auto.offset.reset | string latest | duration | dynamic | used
-    Where a new share group begins.
+    Where a share group starts reading a partition for which it has no state.
 share.isolation.level | string read_uncommitted | one of read_committed, read_uncommitted | dynamic | used
-    Whether a share group sees open and aborted transactions.
+    Whether a share group reads the records of open and aborted transactions.
 share.renew.acknowledge.enable | boolean true |  | dynamic | used
-    Whether a consumer may prolong its hold of a record.
+    Whether a share consumer may renew its lock on a record.
 errors.deadletterqueue.topic.name | string '' |  | dynamic | used
-    Topic to which a share group writes what it gave up; empty for none (KIP-1191).
+    The dead-letter queue topic for records that a share group could not deliver (KIP-1191). Empty disables it.
 errors.deadletterqueue.copy.record.enable | boolean false |  | dynamic | used
-    Write the given up records there whole, not only where they are.
+    Whether a dead-letter record includes the original key and value, and not only the original's position.
 streams.initial.rebalance.delay.ms | int 3000 | >=0 | dynamic | used
-    Wait for more members before a streams group's first assignment.
-streams.assignor.name | string null |  | dynamic | ignored:later
-    Assignor of a streams group; without it the first of group.streams.assignors.
+    How long a new streams group waits for more members before its first assignment.
+streams.assignor.name | string null |  | dynamic | ignored:unsupported
+    The task assignor of a streams group. pykbroker always uses the sticky assignor.
 """

@@ -1,32 +1,31 @@
-"""Broker settings that Kafka's own plug-in classes read, and that stand in no table of Kafka's.
+"""Broker settings that Kafka's built-in plugins read, and that are not in KafkaConfig.
 
-A broker of Kafka's describes them as names that it does not know. The form of a row stands at the head of
-`pykbroker.config.setting`.
+Like Kafka, DescribeConfigs treats them as unknown names. `pykbroker.config.setting` describes the row format.
 """
 
 from __future__ import annotations
 
 ROWS = """
-# Kafka's authorizers
+# Authorizer
 super.users | string '' |  | read-only | used
-    Who may do everything: User:admin;User:broker. It needs `authorizer.class.name`; without that everybody may.
+    Principals that bypass all ACLs, such as User:admin;User:broker. It requires `authorizer.class.name`.
 allow.everyone.if.no.acl.found | boolean false |  | read-only | used
-    Whether everybody may use what no ACL speaks of. It needs `authorizer.class.name`.
-authorizer.zookeeper.url | string null |  | read-only | refused:protection
-    Another ZooKeeper that has the ACLs; here they are where all metadata is.
+    Whether a resource without ACLs is open to every principal. It requires `authorizer.class.name`.
+authorizer.zookeeper.url | string null |  | read-only | refused:security
+    A separate ZooKeeper ensemble for ACLs. pykbroker stores ACLs with the other metadata.
 authorizer.zookeeper.connection.timeout.ms | int null |  | read-only | ignored:zookeeper
-    Wait for a connection to it.
+    The connection timeout for the authorizer's own ZooKeeper client.
 authorizer.zookeeper.session.timeout.ms | int null |  | read-only | ignored:zookeeper
-    Life of a silent session there.
+    The session timeout for the authorizer's own ZooKeeper client.
 authorizer.zookeeper.max.in.flight.requests | int null |  | read-only | ignored:zookeeper
-    Requests to it at a time.
-# Kafka's metrics reporters
+    The maximum number of unanswered requests of the authorizer's own ZooKeeper client.
+# Metrics reporters
 metrics.jmx.include | string .* |  | read-only | ignored:runtime
-    Which metrics the JMX reporter shows.
+    A pattern for the metrics that the JMX reporter exposes.
 metrics.jmx.exclude | string '' |  | read-only | ignored:runtime
-    Which it leaves out.
+    A pattern for the metrics that the JMX reporter omits.
 kafka.csv.metrics.reporter.enabled | boolean false |  | read-only | ignored:runtime
-    Have the older metrics written into files.
+    Whether Kafka writes its Yammer metrics to CSV files.
 kafka.csv.metrics.dir | string kafka_metrics |  | read-only | ignored:runtime
-    The folder of these files.
+    The directory for the CSV files with metrics.
 """

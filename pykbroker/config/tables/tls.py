@@ -1,56 +1,53 @@
-"""Broker settings of TLS.
-
-The form of a row stands at the head of `pykbroker.config.setting`.
-"""
+"""Broker settings for TLS. `pykbroker.config.setting` describes the row format."""
 
 from __future__ import annotations
 
 ROWS = """
 # TLS
 ssl.client.auth | string none | one of required, requested, none | per-broker | used
-    Whether clients show a certificate. With SASL_SSL only the listener's own value counts.
+    Whether clients must present a certificate (mutual TLS). SASL_SSL listeners use only the listener-prefixed form.
 ssl.protocol | string TLSv1.3 |  | per-broker | ignored:java
-    Name of Java's TLS implementation; ssl.enabled.protocols has the versions.
+    The name of Java's TLS context. Use `ssl.enabled.protocols` to select TLS versions.
 ssl.enabled.protocols | list TLSv1.2,TLSv1.3 |  | per-broker | used
-    TLS versions that are spoken.
+    The allowed TLS versions.
 ssl.cipher.suites | list '' |  | per-broker | used
-    Cipher suites that are allowed, by their names in Java or in OpenSSL; empty: OpenSSL's choice.
+    The allowed cipher suites, by their Java or OpenSSL names. The default is OpenSSL's list.
 ssl.provider | string null |  | per-broker | refused:class
-    Java security provider for TLS.
+    The Java security provider for TLS.
 ssl.engine.factory.class | class null |  | per-broker | refused:class
-    Java class that makes TLS connections.
+    The Java class that creates TLS engines.
 ssl.key.password | password null |  | per-broker | used
-    Password of the private key, if it is encrypted.
+    The password of the private key, if it is encrypted.
 ssl.keystore.location | string null |  | per-broker | used
-    File with the key and the certificates that this broker shows: PEM, PKCS12 or JKS.
+    The file with the broker's private key and certificate chain: PEM, PKCS12 or JKS.
 ssl.keystore.password | password null |  | per-broker | used
-    Password of that file, if it is PKCS12 or JKS.
-ssl.keystore.type | string JKS |  | per-broker | ignored:seen
-    Format of that file.
+    The password of a PKCS12 or JKS key store.
+ssl.keystore.type | string JKS |  | per-broker | ignored:detected
+    The format of the key store.
 ssl.keystore.key | password null |  | per-broker | used
-    The private key itself, as PEM in one line, instead of a file.
+    The private key as PEM text on one line, instead of a key store file.
 ssl.keystore.certificate.chain | password null |  | per-broker | used
-    The certificates for it, as PEM in one line.
+    The certificate chain for `ssl.keystore.key`, as PEM text on one line.
 ssl.truststore.location | string null |  | per-broker | used
-    File with the certificates to trust: PEM, PKCS12 or JKS; unset: those that the system trusts.
+    The file with the CAs to trust: PEM, PKCS12 or JKS. The default is the system's CAs.
 ssl.truststore.password | password null |  | per-broker | used
-    Password of that file, if it is PKCS12 or JKS.
-ssl.truststore.type | string JKS |  | per-broker | ignored:seen
-    Format of that file.
+    The password of a PKCS12 or JKS trust store.
+ssl.truststore.type | string JKS |  | per-broker | ignored:detected
+    The format of the trust store.
 ssl.truststore.certificates | password null |  | per-broker | used
-    The certificates to trust themselves, as PEM in one line.
+    The CAs to trust as PEM text on one line, instead of a trust store file.
 ssl.principal.mapping.rules | string DEFAULT |  | read-only | used
-    Who a client is by the subject of its certificate.
+    The rules that map the subject of a client certificate to a principal name.
 ssl.endpoint.identification.algorithm | string https |  | per-broker | used
-    Whether another broker's certificate has to name its host: https, or empty for no.
+    Enables host name verification of other brokers' certificates. An empty value disables it.
 ssl.keymanager.algorithm | string SunX509 |  | per-broker | ignored:java
-    Java algorithm for keys.
+    Java's key manager algorithm.
 ssl.trustmanager.algorithm | string PKIX |  | per-broker | ignored:java
-    Java algorithm for trust.
+    Java's trust manager algorithm.
 ssl.secure.random.implementation | string null |  | per-broker | ignored:java
-    Java source of randomness.
+    Java's random number generator for TLS.
 ssl.allow.dn.changes | boolean false |  | read-only | ignored:security
-    Let a new certificate carry another name.
+    Whether a replacement certificate may have another subject. pykbroker always allows it.
 ssl.allow.san.changes | boolean false |  | read-only | ignored:security
-    Let a new certificate lack some of the old one's host names.
+    Whether a replacement certificate may drop host names. pykbroker always allows it.
 """

@@ -1,34 +1,33 @@
-"""The settings of a topic that say something else than the broker setting behind them, or have none (see `config.topic`).
+"""The topic settings that have no broker setting, or whose row differs from it. `config.topic` copies the other rows.
 
-The form of a row stands at the head of `pykbroker.config.setting`.
-
-The default here is Kafka's own; what a topic without an override gets is its broker's setting.
+The defaults here are Kafka's; a topic without an override uses the broker's value. `pykbroker.config.setting` describes
+the row format.
 """
 
 from __future__ import annotations
 
 ROWS = """
-# topics
+# Topic overrides
 errors.deadletterqueue.group.enable | boolean false |  | dynamic | used
-    Share groups may write here what they gave up (KIP-1191).
+    Whether share groups may use this topic as a dead-letter queue (KIP-1191).
 flush.ms | long 9223372036854775807 | >=0 | dynamic | used
-    Age of the oldest unforced record at which the log is forced to disk.
+    The log is flushed to disk when its oldest unflushed record reaches this age.
 internal.segment.bytes | int null | >=14 | dynamic* | used
-    Segment size without the lower bound of segment.bytes, for tests.
+    Overrides `segment.bytes`, for tests.
 leader.replication.throttled.replicas | list '' | replicas | dynamic | used
-    Replicas whose sending is throttled.
+    The replicas whose outgoing replication is limited by `leader.replication.throttled.rate`.
 follower.replication.throttled.replicas | list '' | replicas | dynamic | used
-    Replicas whose fetching is throttled.
+    The replicas whose incoming replication is limited by `follower.replication.throttled.rate`.
 remote.log.copy.disable | boolean false |  | dynamic | ignored:tiered
-    Copy no more segments to the remote tier.
+    Stops uploading this topic's segments to remote storage.
 remote.log.delete.on.disable | boolean false |  | dynamic | ignored:tiered
-    Delete the remote segments when the remote tier is turned off.
+    Whether disabling tiered storage deletes this topic's remote segments.
 remote.storage.enable | boolean false |  | dynamic | refused:tiered
-    Keep older segments in a remote store.
+    Enables tiered storage for this topic.
 retention.ms | long 604800000 | >=-1 | dynamic | used
-    Age after which segments are deleted; -1 for never.
+    The age after which segments are deleted. -1 means no limit.
 segment.jitter.ms | long 0 | >=0 | dynamic | used
-    Spread of the segment age, so that not all logs roll at once.
+    The maximum random reduction of `segment.ms`, so that logs do not all roll at once.
 segment.ms | long 604800000 | >=1 | dynamic | used
-    Age at which a segment is closed.
+    The age at which the active segment is rolled.
 """

@@ -139,7 +139,7 @@ async def test_another_brokers_certificate_has_to_name_its_host(world: MemoryWor
         ({"listeners": "A://:1,B://:2", "inter.broker.listener.name": "b"}, "B", "SSL"),
         ({"listeners": "A://:1,B://:2", "security.inter.broker.protocol": "SSL"}, "B", "SSL"),
         ({"listeners": "A://:1,B://:2"}, "A", "PLAINTEXT"),
-        ({"security.inter.broker.protocol": "SSL"}, "", "no listener has it"),
+        ({"security.inter.broker.protocol": "SSL"}, "", "no listener uses it"),
         (
             {
                 "listeners": "A://:1,B://:2",
