@@ -143,7 +143,6 @@ class Decision(Generic[Record]):
         self.timers.append(Timer(key, 0, None))
 
     def counts_more_than(self, limit: int) -> bool:
-        """Return whether the decision has more than `limit` records, or more than `limit` timers."""
         count = len(self.records)
         for batch in self.batches:
             if isinstance(batch, TransactionBatch):
@@ -226,6 +225,5 @@ class IllegalMove(Exception):
 
 
 def check_move(transitions: Mapping[S, frozenset[S]], what: str, old: S, new: S) -> None:
-    """Raise `IllegalTransition` unless the table allows the transition from `old` to `new`."""
     if new not in transitions[old]:
         raise IllegalMove(what, old, new)

@@ -76,7 +76,6 @@ class SessionPartition:
         self.ask(entry)
 
     def ask(self, entry: FetchPartition) -> None:
-        """Copy the request parameters from a FetchPartition."""
         self.fetch_offset: int = entry.fetch_offset
         self.max_bytes: int = entry.partition_max_bytes
         self.current_leader_epoch: int = entry.current_leader_epoch
@@ -85,7 +84,6 @@ class SessionPartition:
         self.is_told = False
 
     def ask_like(self, other: SessionPartition) -> None:
-        """Copy the request parameters from a later request for the same partition."""
         self.fetch_offset = other.fetch_offset
         self.max_bytes = other.max_bytes
         self.current_leader_epoch = other.current_leader_epoch

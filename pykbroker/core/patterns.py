@@ -71,7 +71,6 @@ class Pattern:
         return state.is_match
 
     def _add_transition(self, state: PatternState, character: str) -> PatternState:
-        """Compute and cache the transition from `state` on `character`."""
         if self._cached_steps >= MOST_KNOWN:
             self._cached_steps = 0
             self._states.clear()

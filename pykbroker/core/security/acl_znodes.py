@@ -35,7 +35,6 @@ CHANGE_PREFIXES = {pattern_type: f"{directory}/acl_changes_" for pattern_type, d
 
 
 def pascal(name: str) -> str:
-    """Convert a name such as TRANSACTIONAL_ID to TransactionalId."""
     return "".join(part.capitalize() for part in name.split("_"))
 
 
@@ -66,7 +65,6 @@ def path_of(pattern: Pattern) -> str:
 
 
 def pattern_of(path: str) -> Pattern | None:
-    """Return the pattern whose ACLs are stored at `path`, or None if it is not an ACL path."""
     for pattern_type, root in ROOTS.items():
         if path.startswith(f"{root}/"):
             resource_type, _, name = path.removeprefix(f"{root}/").partition("/")

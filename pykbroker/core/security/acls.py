@@ -193,8 +193,6 @@ def address_of(host: str) -> IPv4Address | IPv6Address | None:
 
 
 class _PatternIndex:
-    """The literal and prefixed patterns of one resource type."""
-
     __slots__ = ("lengths", "literal", "prefixed")
 
     def __init__(self) -> None:
@@ -289,7 +287,6 @@ class Acls:
         ]
 
     def find(self, acl_filter: Filter) -> list[tuple[Pattern, list[Entry]]]:
-        """Return the ACLs that match the filter, grouped by pattern."""
         found = []
         for pattern, rules in self._candidates(acl_filter):
             if acl_filter.fits(pattern):
@@ -336,7 +333,6 @@ class Acls:
         return effective(mask)
 
     def patterns_for(self, principal: str, resource_type: int) -> list[Pattern]:
-        """Return the patterns that have ACLs for this principal or the wildcard principal."""
         return [
             *self._patterns.get((resource_type, principal), ()),
             *self._patterns.get((resource_type, EVERYBODY), ()),
@@ -379,7 +375,6 @@ class Decisions:
         self._default_operations = EVERY_OPERATION if allow_if_no_acl else 0
 
     def rights(self, principal: str, host: str, resource_type: int, name: str) -> int:
-        """Return the bit field of operations that the principal may perform on the resource."""
         if principal in self._super_users:
             return EVERY_OPERATION
         allowed = self.acls.rights(principal, host, resource_type, name)

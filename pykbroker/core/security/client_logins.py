@@ -94,7 +94,6 @@ class ScramClient:
 
 
 def read_challenge(data: bytes) -> tuple[str, bytes, int]:
-    """Parse the server-first message into nonce, salt and iteration count."""
     try:
         (r, nonce), (s, salt), (i, count), *_ = (
             part.partition("=")[::2] for part in data.decode().split(",")

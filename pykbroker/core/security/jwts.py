@@ -43,14 +43,11 @@ class Jwt(NamedTuple):
 
 
 class Admitted(NamedTuple):
-    """The user that a valid token authenticates, and when it expires."""
-
     user: str
     expires_ms: int
 
 
 def parse_jwt(token: str) -> Jwt:
-    """Split and decode a token. Raise InvalidToken if it is malformed."""
     parts = token.split(".")
     if len(parts) != 3:
         raise InvalidToken("the token is not a valid JWT")
@@ -59,7 +56,6 @@ def parse_jwt(token: str) -> Jwt:
 
 
 def decoded(part: str) -> bytes:
-    """Decode URL-safe base64 without padding."""
     from base64 import urlsafe_b64decode
 
     try:

@@ -133,7 +133,6 @@ class Purse:
         self._updated_ms = now_ms
 
     def wait_ms(self, limit: float, now_ms: int) -> int:
-        """Return the throttle time until the debt is repaid."""
         return rounded(-1000 * self._available(limit, now_ms) / limit)
 
     def _available(self, limit: float, now_ms: int) -> float:

@@ -26,8 +26,6 @@ SALT_LETTERS = "0123456789abcdefghijklmnopqrstuvwxyz"
 
 
 class ScramCredential(NamedTuple):
-    """What the broker stores for one password and mechanism."""
-
     salt: bytes
     stored_key: bytes
     server_key: bytes
@@ -43,7 +41,6 @@ def salted_password(mechanism: str, password: str, salt: bytes, iterations: int)
 
 
 def credential_of(mechanism: str, salted: bytes, salt: bytes, iterations: int) -> ScramCredential:
-    """Derive a credential from a salted password."""
     name = HASHES[mechanism]
     client_key = hmac.digest(salted, b"Client Key", name)
     server_key = hmac.digest(salted, b"Server Key", name)

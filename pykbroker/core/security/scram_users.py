@@ -81,7 +81,6 @@ def iterations_of(config: Mapping[str, str]) -> dict[str, int]:
 
 
 def users_with_credentials(configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
-    """Yield the names of users that have a credential in the metadata image's entity configs."""
     for entity, config in configs.items():
         if entity.startswith(USERS) and "/" not in entity[len(USERS) :] and iterations_of(config):
             yield desanitize(entity[len(USERS) :])

@@ -153,13 +153,11 @@ def shortened(token: Token, caller: Principal, now_ms: int, period_ms: int) -> T
 
 
 def check_may_change(token: Token, caller: Principal) -> None:
-    """Raise DELEGATION_TOKEN_OWNER_MISMATCH unless the caller is the owner or a renewer."""
     if caller != token.owner and caller not in token.renewers:
         raise ApiError(ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH)
 
 
 def check_holds(token: Token, now_ms: int) -> None:
-    """Raise DELEGATION_TOKEN_EXPIRED if the token has expired."""
     if not token.holds(now_ms):
         raise ApiError(ErrorCode.DELEGATION_TOKEN_EXPIRED)
 
@@ -172,7 +170,6 @@ def token_path(token_id: str) -> str:
 
 
 def format_token(token: Token) -> bytes:
-    """Encode the data of /delegation_token/tokens/ID."""
     renewers = ",".join(_format_principal(each) for each in token.renewers)
     return (
         f'{{"issueTimestamp":{token.issued_ms},"renewers":[{renewers}],"tokenRequester":{_format_principal(token.requester)},'

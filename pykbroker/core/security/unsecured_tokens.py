@@ -72,7 +72,6 @@ def made_token(options: Mapping[str, str], now_ms: int) -> str:
 
 
 def extensions_of(options: Mapping[str, str]) -> dict[str, str]:
-    """Return the SASL extensions to send with the token."""
     prefix = f"{LOGIN}Extension_"
     return {name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)}
 

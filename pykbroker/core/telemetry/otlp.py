@@ -45,8 +45,6 @@ class Field(NamedTuple):
 
 
 class PushReader:
-    """Parses one MetricsData message."""
-
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._remaining_fields = MAX_FIELDS
@@ -92,7 +90,6 @@ class PushReader:
         return None
 
     def _attributes(self, owner: Field, number: int) -> Attributes:
-        """Return the attributes that `owner` has in the field with this number."""
         parsed = []
         for each in self._messages(owner.value, owner.end, number):
             if (attribute := self._attribute(each)) is not None:

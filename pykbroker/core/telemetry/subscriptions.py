@@ -57,7 +57,6 @@ def subscriptions_of(configs: Mapping[str, Mapping[str, str]]) -> list[Subscript
 
 
 def subscription(settings: Mapping[str, str]) -> Subscription:
-    """Parse one subscription. Raise ValueError if a setting is invalid."""
 
     def value(name: str) -> object:
         setting = CLIENT_METRICS[name]

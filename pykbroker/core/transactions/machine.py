@@ -81,8 +81,6 @@ class TransactionRules(NamedTuple):
 
 
 class TransactionTurn(NamedTuple):
-    """The current time and the decision that is being built."""
-
     now_ms: int
     out: Decision[Record]
 

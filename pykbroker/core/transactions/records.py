@@ -123,7 +123,6 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
 
 
 def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
-    """Group partition indexes by topic, with both sorted."""
     indexes: dict[str, list[int]] = {}
     for topic, index in partitions:
         indexes.setdefault(topic, []).append(index)

@@ -114,7 +114,6 @@ class Coordinator(Generic[Command, Record]):
             self.elected(index, epoch)
 
     def elected(self, index: int, epoch: int) -> None:
-        """Load the shard of a partition that this broker now leads."""
         shard = self._shards.get(index)
         if shard is not None:
             if shard.epoch >= epoch:
@@ -123,7 +122,6 @@ class Coordinator(Generic[Command, Record]):
         self._try_to_open(index, epoch)
 
     def resigned(self, index: int) -> None:
-        """Unload the shard of a partition that this broker no longer leads."""
         self._offline.pop(index, None)
         shard = self._shards.pop(index, None)
         if shard is not None:
@@ -182,7 +180,6 @@ class Coordinator(Generic[Command, Record]):
         return partition_of(key, self._partition_count) if self._partition_count else -1
 
     def shard_for(self, key: str) -> Shard[Command, Record]:
-        """Return the shard for a key, or raise ApiError with NOT_COORDINATOR."""
         return self.shard_at(self.partition_for(key))
 
     def shard_at(self, index: int) -> Shard[Command, Record]:
@@ -232,5 +229,4 @@ class Coordinator(Generic[Command, Record]):
             shard.postpone(seconds, matches)
 
     def loaded_machines(self) -> list[Machine[Command, Record]]:
-        """Return the state machines of the active shards."""
         return [shard.machine for shard in self._shards.values() if shard.state is ShardState.ACTIVE]

@@ -81,7 +81,6 @@ class GroupCoordinator(Base):
 
     @property
     def patterns(self) -> TopicPatterns:
-        """The matcher for regular expression subscriptions."""
         if self._patterns is None:
             from pykbroker.server.coordinators.topic_patterns import TopicPatterns
 
@@ -95,7 +94,6 @@ class GroupCoordinator(Base):
 
     @property
     def internal_topics(self) -> InternalTopics:
-        """The creator of internal topics for Kafka Streams applications."""
         if self._internal_topics is None:
             from pykbroker.server.coordinators.streams_topics import InternalTopics
 

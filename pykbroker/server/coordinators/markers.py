@@ -223,7 +223,6 @@ class Markers:
 
 
 def end_of_offsets(marker: Ending) -> EndGroupTransaction:
-    """Convert the marker to a command for the group coordinator."""
     return EndGroupTransaction(
         marker.producer, marker.end.committed, marker.end.coordinator_epoch, marker.raises_epoch
     )

@@ -307,7 +307,6 @@ class Shard(Generic[Command, MachineRecord]):
             self._wake()
 
     def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
-        """Delay the timers whose command matches."""
         self._timers.postpone(seconds, matches)
 
     def forget(self, ticket: Ticket) -> None:
@@ -364,7 +363,6 @@ class Shard(Generic[Command, MachineRecord]):
             self._wake()
 
     def _write_error(self) -> ApiError | None:
-        """Return the reason why the log cannot accept appends now, if there is one."""
         if self._partition.faults.write_failed and trio.current_time() < self._read_only_until:
             return ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, f"the disk of {self.name} is not writable")
         try:
@@ -436,7 +434,6 @@ class Shard(Generic[Command, MachineRecord]):
         batches.clear()
 
     def _append_stepwise(self, batches: Batches, now_ms: int) -> Iterator[None]:
-        """Append the batches, yielding after each."""
         max_bytes = self._partition.settings.largest_batch_bytes
         for batch in built(batches, now_ms, max_bytes, self._options.codec):
             appended = self._partition.append_as_leader(batch, AppendOrigin.COORDINATOR)

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 
 async def perform(shard: Shard[Any, Any], states: ShareStates, effect: Effect) -> None:
-    """Run the effect, and send its per-partition errors to the group's shard."""
     group_id = effect.group_id
     commands: Sequence[state_commands.MakeState | state_commands.DropState]
     if isinstance(effect, MakeState):

@@ -172,7 +172,6 @@ class ShareStates:
 
 
 def failed(command: StateRequest, code: ErrorCode = ErrorCode.COORDINATOR_NOT_AVAILABLE) -> Any:
-    """Return a result of the command's type that carries this error."""
     return EXCHANGES[type(command)].failed(code)
 
 

@@ -34,11 +34,9 @@ class InternalTopics:
         self._errors: dict[str, tuple[int, str]] = {}  # The expiry time and message, by topic.
 
     def may_make(self, name: str) -> bool:
-        """Return whether the topic has neither a creation in flight nor a cached error."""
         return name not in self._creating and not self._cached_error(name)
 
     def begin(self, create: Create, topics: Sequence[NewTopic], error_ttl_ms: int) -> None:
-        """Start creating the topics, and cache any errors for `error_ttl_ms`."""
         if topics:
             self._creating.update(topic.name for topic in topics)
             self._nursery.start_soon(self._create, create, topics, error_ttl_ms)

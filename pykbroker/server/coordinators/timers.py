@@ -60,7 +60,6 @@ class Timers:
         self._heap.clear()
 
     def postpone(self, seconds: float, matches: Callable[[Any], bool]) -> None:
-        """Delay the timers whose command matches."""
         for entry in self._entries.values():
             if matches(entry.command):
                 entry.at += seconds

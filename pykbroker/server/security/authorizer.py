@@ -159,13 +159,11 @@ class Authorizer:
                 await trio.sleep(MOMENT_S)
 
     async def _on_notifications(self, notifications: Sequence[str]) -> None:
-        """Reload the patterns that the notifications name."""
         changed = [each for each in await each_of(notifications, self._changed_pattern) if each is not None]
         async with self._lock:
             await self._reload(dict.fromkeys(changed))
 
     async def _changed_pattern(self, notification: str) -> Pattern | None:
-        """Return the pattern that a notification names, or None if it cannot be read."""
         try:
             return acl_znodes.parse_change(notification, (await self._store.get(notification))[0])
         except NoNode:  # The notification has expired.
@@ -353,7 +351,6 @@ SHOWN = 10
 
 
 def described(patterns: Iterable[Pattern]) -> str:
-    """Format the first few patterns for a log line."""
     listed = [
         f"{Kind(each.kind).name.lower()} {each.name}{'*' if each.form == PREFIXED else ''}"
         for each in patterns

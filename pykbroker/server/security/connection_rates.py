@@ -47,7 +47,6 @@ class ConnectionRates:
         self._exempt_listener: str | None = None
 
     def configure(self, config: BrokerConfig, listeners: Sequence[str]) -> None:
-        """Apply the broker's current settings."""
         self._limit = config.integer(SETTING)
         self._listener_limits = {name: ListenerSettings(config, name).integer(SETTING) for name in listeners}
         inter_broker = config.value("inter.broker.listener.name")

@@ -32,7 +32,6 @@ TRIES, MOMENT_S = 10, 0.1  # For conflicts with another broker.
 
 
 def wanted_users(text: str) -> Mapping[str, str]:
-    """Parse the setting into passwords by user name. Raise ConfigError if it is malformed."""
     try:
         return parse_options(text)
     except ValueError as error:

@@ -91,8 +91,6 @@ def _parse_key(row: Mapping[str, Any]) -> Key | None:
 
 
 class Refreshing(NamedTuple):
-    """The refresh interval, and the initial and maximum backoff after a failure."""
-
     every_ms: int
     backoff_ms: int
     most_backoff_ms: int

@@ -70,7 +70,6 @@ class UnknownKey(InvalidToken):
 
 
 def parse_message(data: bytes) -> ClientMessage:
-    """Parse the client's first message. Raise `SaslAuthenticationError` if it is malformed."""
     try:
         head, separator, rest = data.decode("ascii").partition(SEPARATOR)
     except UnicodeDecodeError:
@@ -97,8 +96,6 @@ def parse_message(data: bytes) -> ClientMessage:
 
 
 class SignatureCheck:
-    """Verifies token signatures with the provider's public keys."""
-
     def __init__(self, keys: ProvidersKeys) -> None:
         from jwt.algorithms import get_default_algorithms
 
@@ -124,7 +121,6 @@ class SignatureCheck:
 
 
 def check_unsecured(token: Jwt) -> None:
-    """Raise InvalidToken unless the token is unsigned."""
     if token.header.get("alg") != "none" or token.signature:
         raise InvalidToken("this listener accepts only unsigned tokens")
 

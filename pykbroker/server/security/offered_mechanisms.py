@@ -27,8 +27,6 @@ Task = Callable[[], Awaitable[None]]
 
 
 class Accounts(NamedTuple):
-    """The sources of credentials (see `MechanismContext`)."""
-
     user: Callable[[str], Mapping[str, str]]
     secret: Callable[[], bytes]
     token: Callable[[str], TokenLogin | None]
@@ -88,7 +86,6 @@ class OfferedMechanisms:
         return self._prepared[mechanism].begin()
 
     def settings(self, mechanism: str | None = None) -> ListenerSettings:
-        """Return the effective settings of this listener."""
         return ListenerSettings(self._config(), self.listener, mechanism)
 
     def problem(self, config: BrokerConfig) -> ConfigError | None:

@@ -128,7 +128,6 @@ class ClientQuotas:
 
     @property
     def are_set(self) -> bool:
-        """Whether any quota is configured."""
         return any(self._limits.values())
 
     def put(self, path: str, config: Mapping[str, str]) -> None:

@@ -59,8 +59,6 @@ Derive = Callable[[str, bytes], ScramCredential]
 
 
 class ScramExchange:
-    """One SCRAM authentication."""
-
     __slots__ = (
         "_binding",
         "_context",
@@ -130,7 +128,6 @@ class ScramExchange:
         return ScramCredential(salt_of(seed), bytes(len(seed)), seed, LEAST_ITERATIONS)
 
     def _challenge(self, first: bytes, credential: ScramCredential) -> bytes:
-        """Return the server-first message for this credential."""
         salt = b2a_base64(credential.salt, newline=False)
         challenge = b"r=%b,s=%b,i=%d" % (self._nonce, salt, credential.iterations)
         self._first = first + b"," + challenge

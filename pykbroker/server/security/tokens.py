@@ -95,7 +95,6 @@ class DelegationTokens:
     async def create(
         self, owner: Principal, requester: Principal, renewers: Sequence[Principal], lifetime_ms: int
     ) -> Token:
-        """Create and store a token (see `new_token`). Raise ApiError on failure."""
         if len(renewers) > MOST_RENEWERS:
             raise ApiError(ErrorCode.INVALID_REQUEST, f"A token may have at most {MOST_RENEWERS} renewers.")
         if self._count_by_requester[requester] >= MAX_TOKENS_PER_REQUESTER:
@@ -214,7 +213,6 @@ class DelegationTokens:
         await self._reload({each for each in await each_of(notifications, self._changed_token_id) if each})
 
     async def _changed_token_id(self, notification: str) -> str:
-        """Return the token ID in a notification, or "" if the notification is gone or invalid."""
         try:
             data, _ = await self._store.get(notification)
         except NoNode:
@@ -240,7 +238,6 @@ class DelegationTokens:
             return None, stat.version
 
     def _update_cache(self, token_id: str, token: Token | None) -> None:
-        """Cache a token, or remove it if `token` is None."""
         previous = self._tokens.pop(token_id, None)
         if previous is not None:
             self._count_by_requester[previous.requester] -= 1

@@ -78,7 +78,6 @@ class DeadLetters(NamedTuple):
             raise too_large
 
     async def _append_with_retries(self, name: str, source_index: int, batch: bytes) -> None:
-        """Append a batch, retrying after retriable errors."""
         for backoff_s in (*PAUSES_S, None):
             try:
                 await self._append(name, source_index, batch)
@@ -186,8 +185,6 @@ class DeadLetters(NamedTuple):
 
 
 class Contents(dict[int, Content]):
-    """Collects the keys and values of the records from offset `first` to `last`."""
-
     def __init__(self, first: int, last: int) -> None:
         super().__init__()
         self._offsets = range(first, last + 1)

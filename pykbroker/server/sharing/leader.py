@@ -109,7 +109,6 @@ class OpenPartition:
 
     @property
     def is_led(self) -> bool:
-        """Whether this broker still leads the partition in the same leader epoch."""
         partition = self.partition
         return partition.is_leader and partition.leader_epoch == self.leader_epoch and not partition.closed
 
@@ -266,7 +265,6 @@ class SharingLeader:
             self._close(opened)
 
     def image_changed(self) -> None:
-        """Close the share-partitions that this broker no longer leads."""
         for opened in [each for each in self._open.values() if not each.is_led]:
             self._close(opened)
 
@@ -344,7 +342,6 @@ class SharingLeader:
         return codes
 
     def _not_open_error(self, topic_partition: TopicIdPartition) -> ErrorCode:
-        """Return the error for an acknowledgement in a share-partition that is not open."""
         try:
             self._replicas.partition_by_id(*topic_partition).check_leader()
         except ApiError as error:

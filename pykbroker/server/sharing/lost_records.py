@@ -76,7 +76,6 @@ async def _truncate_state(
 
 
 def ending_at(batches: Iterable[StateBatch], offset: int) -> Iterable[StateBatch]:
-    """Yield the batches truncated before `offset`."""
     for each in batches:
         if each.first < offset:
             yield each._replace(last=min(each.last, offset - 1))
