@@ -37,6 +37,11 @@ def list_of(text: str, separators: str = ",") -> list[str]:
     return [part for part in map(unquoted, parts) if part]
 
 
+def strip_list_spaces(text: str) -> str:
+    """Remove the whitespace around the commas and colons of a list such as `a:0, b:0`."""
+    return "".join(part.strip() for part in re.split("([,:])", text))
+
+
 def yes_or_no(text: str) -> bool:
     """Parse `true` or `false` in any case, as Kafka does, or raise ValueError."""
     word = text.strip().lower()

@@ -8,6 +8,7 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed
+from pykbroker.text.words import strip_list_spaces
 
 TIMES = {
     "latest": -1,
@@ -62,16 +63,16 @@ def kafka_get_offsets(
 
 
 def by_names(topic: str | None, partitions: str | None) -> Chooses:
-    if partitions is not None and not re.fullmatch("[0-9]+(,[0-9]+)*", partitions):
+    if partitions is not None and not re.fullmatch("[0-9]+(,[0-9]+)*", strip_list_spaces(partitions)):
         raise Failed(f"--partitions {partitions}: give numbers, such as 0,1")
-    numbers = None if partitions is None else {*map(int, partitions.split(","))}
-    fits = regex(".*" if topic is None else topic.replace(",", "|"))
+    numbers = None if partitions is None else {*map(int, strip_list_spaces(partitions).split(","))}
+    fits = regex(".*" if topic is None else strip_list_spaces(topic).replace(",", "|"))
     return lambda name, number: (numbers is None or number in numbers) and fits(name)
 
 
 def by_rules(text: str) -> Chooses:
     rules = []
-    for part in text.split(","):
+    for part in strip_list_spaces(text).split(","):
         found = RULE.fullmatch(part)
         if found is None:
             raise Failed(f"--topic-partitions {part}: give REGEX, REGEX:N or REGEX:N-M")

@@ -10,6 +10,7 @@ from pykbroker.cli.kafka_scripts.script import script, told_as, unused
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed
+from pykbroker.text.words import strip_list_spaces
 from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 
@@ -143,7 +144,7 @@ def brokers_of(assignment: str | None) -> list[list[int]]:
     """0:1,1:2 has partition 0 on the brokers 0 and 1."""
     if assignment is None:
         return []
-    if not re.fullmatch(r"\d+(:\d+)*(,\d+(:\d+)*)*", assignment):
+    if not re.fullmatch(r"\d+(:\d+)*(,\d+(:\d+)*)*", strip_list_spaces(assignment)):
         raise Failed(
             f"--replica-assignment {assignment}: give the brokers of each partition, such as 0:1,1:2"
         )
