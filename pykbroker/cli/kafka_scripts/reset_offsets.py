@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING
 
@@ -17,6 +17,7 @@ from pykbroker.client.failure import Failed, note
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.files import read_text
 from pykbroker.text.times import time_of
+from pykbroker.text.words import counted
 
 if TYPE_CHECKING:
     from pykbroker.cli.kafka_scripts.group_script import Given, Kind
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 TARGETS = ("to_earliest", "to_latest", "to_current", "to_offset", "shift_by", "to_datetime", "by_duration")
 DURATION = re.compile(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?", re.IGNORECASE)
 RESET_HEADS = ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]
+HEADER = re.compile(r"(group,)?topic,partition,((new|current)[-_ ])?offset", re.IGNORECASE)
+COLUMNS = "give TOPIC,PARTITION,OFFSET, or GROUP before them"
 
 
 def check_reset(kind: Kind, given: Given, scope: Mapping[str, object]) -> None:
@@ -128,19 +131,53 @@ def said_target(given: Given) -> Target:
     }[name]
 
 
-def offsets_of(path: str, names: Iterable[str]) -> dict[str, dict[Place, int]]:
-    """Group -> offsets, of a file with TOPIC,PARTITION,OFFSET in each line, or GROUP before them where it is for several."""
-    found: dict[str, dict[Place, int]] = {}
+def offsets_of(path: str, names: Collection[str]) -> dict[str, dict[Place, int]]:
+    """Read each group's offsets from a file of [GROUP,]TOPIC,PARTITION,OFFSET. A line without a group is for all `names`."""
+    offsets: dict[str, dict[Place, int]] = {}
+    numeric_topic_line = None
+    for index, (number, cells) in enumerate(read_rows(path)):
+        if index == 0 and HEADER.fullmatch(",".join(cells)):
+            continue
+        if not is_offset_row(cells):
+            raise Failed(f"{path}, line {number}: {explain_row(cells)}; {COLUMNS}")
+        group, topic, partition, offset = ["", *cells][-4:]
+        if group and topic.isdecimal():
+            numeric_topic_line = numeric_topic_line or number
+        for name in [group] if group else names:
+            offsets.setdefault(name, {})[topic, int(partition)] = int(offset)
+    # TOPIC,PARTITION,OFFSET,LAG parses as a line for a group that is named after the topic.
+    if numeric_topic_line and offsets.keys().isdisjoint(names):
+        raise Failed(
+            f"{path}, line {numeric_topic_line}: it seems to have an extra column, such as LAG; {COLUMNS}"
+        )
+    return offsets
+
+
+def read_rows(path: str) -> list[tuple[int, list[str]]]:
+    """Return the non-empty rows with their line numbers. Spreadsheets may separate the columns by semicolons or tabs."""
+    lines = read_text(path, "--from-file").splitlines()
+    first = next((line for line in lines if line.strip()), "")
+    # A group ID can contain any separator, but the columns after it cannot, so the last one on the line decides.
+    separator = max(",;\t", key=first.rstrip().rfind)
     try:
-        lines = [*csv.reader(read_text(path, "--from-file").splitlines(), skipinitialspace=True)]
+        rows = [
+            [*map(str.strip, row)] for row in csv.reader(lines, delimiter=separator, skipinitialspace=True)
+        ]
     except csv.Error as error:
         raise Failed(f"{path}: {error}") from None
-    for number, cells in enumerate(lines, 1):
-        if not "".join(cells).strip():
-            continue
-        *group, topic, partition, offset = ["", "", "", *map(str.strip, cells)][-4:]
-        if not (topic and re.fullmatch("[0-9]{1,9}", partition) and re.fullmatch("[0-9]{1,18}", offset)):
-            raise Failed(f"{path}, line {number}: give TOPIC,PARTITION,OFFSET, or GROUP before them")
-        for name in group if group[0] else names:
-            found.setdefault(name, {})[topic, int(partition)] = int(offset)
-    return found
+    return [(number, cells) for number, cells in enumerate(rows, 1) if any(cells)]
+
+
+def is_offset_row(cells: Sequence[str]) -> bool:
+    return (
+        len(cells) in (3, 4)
+        and re.fullmatch("[^,]+,[0-9]{1,9},[0-9]{1,18}", ",".join(cells[-3:])) is not None
+    )
+
+
+def explain_row(cells: Sequence[str]) -> str:
+    if len(cells) not in (3, 4):
+        return f"it has {counted(len(cells), 'column')}"
+    if "partition" in map(str.lower, cells):
+        return "this header has other columns, or is not the first line"
+    return "it does not end with a topic and two numbers"
