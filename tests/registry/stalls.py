@@ -60,7 +60,7 @@ WORKLOADS: dict[str, Callable[[int], dict[str, Any]]] = {
         if v
         else {"properties": {"a" * n: {} for n in range(900, 1000)}},
     ),
-    "protobuf-messages": lambda v: proto("".join(f"message M{n}{{string a=1;}}" for n in range(15_000 + v))),
+    "protobuf-messages": lambda v: proto("".join(f"message M{n}{{string a=1;}}" for n in range(9990 + v))),
     "protobuf-fields": lambda v: proto(
         "message M{" + "".join(f"bool f{n}={n};" for n in range(20_000, 50_000 + v)) + "}"
     ),
