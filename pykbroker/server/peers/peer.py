@@ -58,9 +58,13 @@ class Peer(trio.abc.AsyncResource):
                         self._stream = await self._connect(self.host, self.port)
                         self._side = ClientSide(self.client_id, LARGEST_ANSWER)
                     return await self._exchange(self._stream, api, request)
-            except (OSError, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
+            except trio.TooSlowError as error:
                 await self.aclose()
-                raise Unreachable(f"{self.host}:{self.port}: {error or 'no answer in time'}") from error
+                raise Unreachable(f"{self.host}:{self.port}: no response within {timeout_s:g} s") from error
+            except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
+                await self.aclose()
+                reason = str(error) or "the connection was closed"
+                raise Unreachable(f"{self.host}:{self.port}: {reason}") from error
             except WireError as error:
                 await self.aclose()
                 raise Unreachable(f"{self.host}:{self.port} does not speak as a broker: {error}") from error
