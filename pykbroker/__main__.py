@@ -1,4 +1,4 @@
-"""`python -m pykbroker` is `pykbroker`."""
+"""The entry point for `python -m pykbroker`, which is the same as `pykbroker`."""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ class Broker:
     Args:
         world: The clock, disk, network and threads. The default is the real machine.
         zookeeper_listen: HOST:PORT on which the embedded metadata store serves ZooKeeper clients.
-        around: Wrappers for every request, as in `Dispatcher`.
+        wrappers: Wrappers for every request, as in `Dispatcher`.
         quorum: The node's role in a metadata quorum, if it has one.
     """
 
@@ -102,7 +102,7 @@ class Broker:
         self.first_topics = wanted_topics(first_topics) if first_topics else []
         self.metadata = MetadataCache()
         self.feature_level = FeatureLevels(self._current_config, self.metadata).level
-        self._around = around
+        self._wrappers = around
 
         # Many brokers never need these, so they are imported and built on demand.
         self.replication: Replication | None = None
@@ -131,7 +131,7 @@ class Broker:
 
             self.metrics = metrics_port.Metrics(self, self.config, self.world, address)
             on_failure.callback(self.metrics.port.close)
-            self._around = self.metrics.traffic.around, *self._around
+            self._wrappers = self.metrics.traffic.around, *self._wrappers
 
     def _open_network(self, on_failure: ExitStack, quorum: QuorumPlan | None) -> None:
         """Load the security settings of incoming and inter-broker connections, and bind the listeners."""
@@ -140,7 +140,7 @@ class Broker:
             config=self._current_config,
             metadata=self.metadata,
             world=self.world,
-            around=self._around,
+            around=self._wrappers,
             quorum=quorum,
         )
         network = self.protection.ways_to_brokers(self.id, self._current_poller)
@@ -405,7 +405,7 @@ class Broker:
         poller = self.poller = self.world.network.new_poller(self.clock)
         if self.config.release is not None:
             logger.info("Emulating %s", self.config.release)
-        dispatcher = new_dispatcher(self, *self._around)
+        dispatcher = new_dispatcher(self, *self._wrappers)
         nursery.start_soon(poller.run)
         self.protection.start(nursery, dispatcher, self.registration.wait, self._is_controller)
         self.ports.serve(
@@ -440,20 +440,20 @@ class Broker:
     # Metadata changes.
 
     async def _check_change(self, before: BrokerConfig, after: BrokerConfig) -> None:
-        """Whether this broker can use the new settings. Raises: ConfigError."""
+        """Raise ConfigError if this broker cannot use the new settings."""
         if after.listing(cordoned.SETTING) != before.listing(cordoned.SETTING):
             cordoned.check_cordoned(after, self.paths.log_dirs)
         await self.protection.check_change(before, after)
 
     def _image_changed(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Settings first, then the logs, then who works on them."""
+        """Apply a new metadata image: first the settings, then the partitions, and then the coordinators."""
         entities = (f"brokers/{self.id}", "brokers/<default>")
         if any(old.config(entity) is not new.config(entity) for entity in entities):
-            mine, everyones = (new.config(entity) for entity in entities)
-            self.config, problems = in_force(self.static_config, mine, everyones)
+            per_broker, cluster_wide = (new.config(entity) for entity in entities)
+            self.config, problems = in_force(self.static_config, per_broker, cluster_wide)
             for problem in problems:
-                logger.error("a stored setting is ignored, because it cannot be used: %s", problem)
-            for warning in security_warnings(self.config, {**everyones, **mine}):
+                logger.error("Ignoring an invalid dynamic setting: %s", problem)
+            for warning in security_warnings(self.config, {**cluster_wide, **per_broker}):
                 logger.warning("The dynamic setting %s", warning)
             self.replicas.reconfigure(self.config)
             self.fetches.reconfigure(self.config)
@@ -480,4 +480,4 @@ class Broker:
         if self._sharing is not None:
             self._sharing.image_changed(old, new)
         elif SHARE_GROUP_STATE_TOPIC in new.topics:
-            self.sharing  # noqa: B018 - is made when it is first asked for
+            self.sharing  # noqa: B018 - The first access builds it.

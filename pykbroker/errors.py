@@ -1,22 +1,23 @@
-"""What goes wrong, as exceptions with the facts that a person or a client needs.
+"""The broker's exceptions and exit codes.
 
-`ApiError` is raised anywhere below the handlers and becomes a code in two places only: for a whole request in
-`api.dispatch`, for one partition in `api.partitions`. `ConfigError` and `StartError` end the start of the broker with one
-clear line. Anything else that escapes is a bug.
+Any code below the request handlers may raise `ApiError`. It becomes an error code in only two places: `api.dispatch`
+for a whole request, and `api.partitions` for one partition. `ConfigError` and `StartError` fail startup with a one-line
+message. Any other exception that escapes is a bug.
 """
 
 from __future__ import annotations
 
 from wire.errors import ErrorCode
 
-MAX_MESSAGE = 500  # characters
+MAX_MESSAGE = 500
 
 
 class ApiError(Exception):
-    """An answer that is an error.
+    """An error that is returned to the client. Kafka counterpart: ApiException.
 
-    code: what the client gets. message: cause and fix for a person; None leaves the code's own meaning. It is shortened, so
-    that it fits into an answer and a log line whatever it quotes of a request.
+    Attributes:
+        message: The cause and the fix, or None to use the code's standard text. It is shortened, so that it fits into a
+            response and a log line even if it quotes a request.
     """
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:
@@ -28,15 +29,18 @@ class ApiError(Exception):
 
 
 def shortened(text: str, most: int = MAX_MESSAGE) -> str:
-    """Not more than so many characters: a longer text loses its middle, where it quotes what is long."""
+    """Remove the middle of a text that is too long. That is where a message usually quotes its input."""
     if len(text) <= most:
         return text
     return f"{text[: most // 2]} ... {text[5 - most // 2 :]}"
 
 
 class BadRecords(ApiError):
-    """Some records make their batch invalid (KIP-467). records: (place in the batch from 0, what is wrong), not more than
-    a producer can use."""
+    """A batch contains invalid records (KIP-467). Kafka counterpart: RecordValidationException.
+
+    Attributes:
+        records: A limited number of (index in the batch, error message) pairs.
+    """
 
     def __init__(self, code: ErrorCode, message: str, records: list[tuple[int, str]]) -> None:
         super().__init__(code, message)
@@ -44,7 +48,7 @@ class BadRecords(ApiError):
 
 
 class ExitCode:
-    """How a process ends, in the numbers of sysexits.h: `os` has their names on some systems alone."""
+    """The exit codes of sysexits.h, which `os` does not define on every platform."""
 
     USAGE = 64
     DATAERR = 65
@@ -59,7 +63,7 @@ class ExitCode:
 
 
 class StartError(Exception):
-    """The broker cannot start. exit_code: one of `ExitCode`."""
+    """Startup has failed. `exit_code` is one of `ExitCode`."""
 
     def __init__(self, message: str, exit_code: int = ExitCode.SOFTWARE) -> None:
         super().__init__(message)
@@ -67,14 +71,14 @@ class StartError(Exception):
 
 
 class StartInterrupted(StartError):
-    """Nothing is wrong with this broker: the next start may well succeed, and needs nobody to mend anything."""
+    """Startup has failed for a transient reason, and can be retried without any change."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ExitCode.TEMPFAIL)
 
 
 class ConfigError(StartError):
-    """A setting that is malformed or refused: says the setting, the value and the fix."""
+    """A setting is malformed or not supported. The message names the setting, its value and the fix."""
 
     def __init__(self, setting: str, value: object, fix: str) -> None:
         super().__init__(f"{setting}={value}: {fix}", exit_code=ExitCode.CONFIG)

@@ -1,9 +1,9 @@
-"""What a quick start put off is imported once the broker is ready.
+"""Background imports of the modules that startup has skipped.
 
-A module that is imported at its first use may be another one by then, or gone: whoever upgrades or removes the package
-does not first stop the broker. So soon after the start everything that it may ever need is there: a module at a time, in a
-thread of its own, while clients are served. The codecs come first: a library that is missing is told of at the start, and
-not when the first compressed record comes.
+People upgrade or uninstall the package without stopping the broker, so a module that is imported at first use could
+have changed or disappeared by then. Soon after startup, the broker therefore imports everything that it may need, one
+module at a time in a worker thread. The compression codecs come first, so that a missing library is reported at startup
+and not when the first compressed record arrives.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ logger = get_logger(__name__)
 T = TypeVar("T")
 
 AFTER_S = 0.3
-PAUSE_S = 0.005  # between two modules
+PAUSE_S = 0.005  # between two imports
 PACKAGES = (
     "pykbroker.api",
     "pykbroker.config",
@@ -38,7 +38,7 @@ PACKAGES = (
     "wire.records",
     "zk",
 )
-ALONE = (
+SINGLE_MODULES = (
     "pykbroker.machine.installing",
     "wire.codegen",
     "wire.reference",
@@ -48,17 +48,17 @@ ALONE = (
     "ipaddress",
     "difflib",
 )
-NEVER = ("pykbroker.api.protocol_document", "pykbroker.config.settings_document", "zk.fourletter")
+EXCLUDED_MODULES = ("pykbroker.api.protocol_document", "pykbroker.config.settings_document", "zk.fourletter")
 
 
 def modules() -> Iterator[str]:
-    """Their names."""
+    """Yield the names of the modules to import."""
     for name in PACKAGES:
         package = import_module(name)
         for module in pkgutil.walk_packages(package.__path__, f"{name}."):
-            if module.name not in NEVER:
+            if module.name not in EXCLUDED_MODULES:
                 yield module.name
-    yield from ALONE
+    yield from SINGLE_MODULES
     from pykbroker.api.served_versions import APIS
 
     for api in APIS:
@@ -66,34 +66,34 @@ def modules() -> Iterator[str]:
 
 
 async def import_the_rest(threads: Threads) -> None:
-    """Raises nothing: a broker serves without it."""
+    """Import the remaining modules. Failures are not fatal."""
     await trio.sleep(AFTER_S)
     await import_codecs(threads)
     with suppress(ImportError, OSError):
-        await when_files_open(threads, crc32c, b"")
+        await run_with_fd_retry(threads, crc32c, b"")
     with suppress(ImportError, OSError):
-        for name in await when_files_open(threads, lambda: [*modules()]):
+        for name in await run_with_fd_retry(threads, lambda: [*modules()]):
             with suppress(ImportError, OSError):
-                await when_files_open(threads, import_module, name)
+                await run_with_fd_retry(threads, import_module, name)
             await trio.sleep(PAUSE_S)
 
 
 async def import_codecs(threads: Threads) -> None:
-    """Uses each of them once, and logs what is missing."""
+    """Use each compression codec once, and log those that are missing."""
     for codec in set(Codec) - {Codec.NONE}:
         try:
-            await when_files_open(threads, compress, codec, b"")
+            await run_with_fd_retry(threads, compress, codec, b"")
         except (ImportError, OSError) as error:
             logger.error(
-                "clients cannot use compression.type=%s: %s; install pykbroker again, with all that it depends on",
+                "Clients cannot use compression.type=%s: %s; reinstall pykbroker with all its dependencies",
                 codec.name.lower(),
                 error,
             )
         await trio.sleep(PAUSE_S)
 
 
-async def when_files_open(threads: Threads, work: Callable[..., T], *arguments: object) -> T:
-    """Does it in a thread, and again for as long as the process has no descriptor left."""
+async def run_with_fd_retry(threads: Threads, work: Callable[..., T], *arguments: object) -> T:
+    """Call `work` in a worker thread, and retry for as long as the process is out of file descriptors."""
     while True:
         try:
             return await threads.run(work, *arguments)

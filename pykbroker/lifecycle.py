@@ -41,14 +41,14 @@ class BrokerLifecycle:
 
     def unready_reason(self) -> str | None:
         if self._stopping.is_set():
-            return "the broker stops"
+            return "the broker is shutting down"
         if self._is_ready:
             return None
         if self.has_recovered_logs:
             return "the broker is about to serve clients"
         if self._broker.own_orders.have_begun:
-            return "the broker recovers its logs"
-        return "the broker enters its cluster"
+            return "the broker is recovering its logs"
+        return "the broker is joining its cluster"
 
     def stop(self, exit_code: int) -> None:
         if not self._stopping.is_set():
@@ -93,16 +93,15 @@ class BrokerLifecycle:
             with self._join_scope, broker.znodes.bounded_silence():
                 await broker.registration.enter(broker.protection.load)
         except MalformedZnode as error:
-            raise StartError(f"{error}; mend or delete that znode", ExitCode.DATAERR) from error
+            raise StartError(f"{error}; fix or delete that znode", ExitCode.DATAERR) from error
         except SessionExpired as error:
             if self._stopping.is_set():
                 return  # The broker was stopped before it reached a server.
-            raise StartInterrupted(
-                f"the session with the store ended while the broker started ({error})"
-            ) from error
+            raise StartInterrupted(f"the metadata store session expired during startup ({error})") from error
         except StorageError as error:
             raise StartError(
-                f"{broker.paths.store_dir}: the store cannot be written: {error.strerror}; mend that, or give its disk room",
+                f"{broker.paths.store_dir}: cannot write to the metadata store: {error.strerror}; repair the disk or"
+                " free some space",
                 ExitCode.IOERR,
             ) from error
         except (ApiError, ZkError) as error:
@@ -159,7 +158,7 @@ class BrokerLifecycle:
             try:
                 await broker.replication.leave()
             except (ApiError, OSError) as error:
-                logger.warning("what this broker leads could not be handed over: %s", error)
+                logger.warning("Controlled shutdown failed; stopping without moving leaderships: %s", error)
         if broker.own_orders.have_begun:
             await broker.znodes_check.finish()
 
@@ -177,7 +176,7 @@ class BrokerLifecycle:
         """Register again after each lost session, and stop the broker if the store's disk fails."""
         failure = await self._broker.znodes.run(self._broker.registration.renew)
         if failure is not None:
-            logger.error("the store failed and the broker stops: %s", failure)
+            logger.error("Shutting down because the metadata store failed: %s", failure)
             self.stop(ExitCode.IOERR)
 
     async def _bound_shutdown_time(self) -> None:

@@ -1,4 +1,4 @@
-"""Detect a project's own `wire` or `zk` module, which collides with pykbroker's packages of these names."""
+"""Detection of a project's own `wire` or `zk` module, which collides with pykbroker's packages of these names."""
 
 from __future__ import annotations
 

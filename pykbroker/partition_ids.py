@@ -1,4 +1,4 @@
-"""How a partition is named: with its topic's name, or with the id that no other topic ever gets."""
+"""The identifiers of a partition: by topic name, or by topic ID, which is never reused."""
 
 from __future__ import annotations
 

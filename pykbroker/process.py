@@ -1,6 +1,6 @@
-"""A broker as a process of its own: all that is global and so is not in `Broker`.
+"""A broker as a process: resource limits, signals, garbage collector settings and the ready line.
 
-Limits of the process, signals, the garbage collector's settings, and the line that says that it is ready.
+These are global to the process, so they are not part of `Broker`. Kafka counterpart: kafka.Kafka.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-# The broker makes few cycles and many short-lived objects: the collector's defaults look at them far too often. It looks at
-# each object twice at most before the third number has it look at all. The first two bound how long it holds up everybody:
-# 5 ms for 10,000 objects that live, 13 ms for the 30,000 of the second look.
+# The broker creates many short-lived objects and few cycles, so the default thresholds collect far too often. With these,
+# an object is examined at most twice before the third threshold triggers a full collection. The first two bound the
+# pause: 5 ms for 10,000 live objects in generation 0, and 13 ms for the 30,000 of generation 1.
 GC_THRESHOLDS = (10_000, 1, 3500)
 
 
@@ -39,14 +39,14 @@ def run(
     quorum: QuorumPlan | None = None,
     on_ready: Callable[[], None] = lambda: None,
 ) -> int:
-    """Serve until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129). Raises: StartError."""
+    """Serve until SIGTERM (exit code 0), Ctrl-C (130) or SIGHUP (129). Raise StartError if startup fails."""
     raise_open_files_limit()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     while True:
         try:
             return run_once(config, paths, ready_fd, zookeeper_listen, quorum, on_ready)
         except StartInterrupted as error:
-            logger.warning("%s: it starts again", error)
+            logger.warning("Retrying startup: %s", error)
 
 
 def run_once(
@@ -57,7 +57,6 @@ def run_once(
     quorum: QuorumPlan | None,
     on_ready: Callable[[], None],
 ) -> int:
-    """Raises: StartError."""
     broker = Broker(config, paths, zookeeper_listen=zookeeper_listen, quorum=quorum)
 
     def ready() -> None:
@@ -65,7 +64,7 @@ def run_once(
         announce(broker, paths, ready_fd)
         on_ready()
         if config.is_set("advertised.listeners"):
-            # Few brokers need it, and none to be ready.
+            # Imported late: few brokers need this check, and readiness does not depend on it.
             from pykbroker.server.net.unreachable_addresses import look_once
 
             look_once(config)
@@ -74,30 +73,31 @@ def run_once(
 
 
 def run_loop(serve: Callable[..., Awaitable[int]], *arguments: object) -> int:
-    """Raises: StartError by itself, out of whichever nursery."""
+    """Call `trio.run`, and unwrap a StartError from its exception groups."""
     try:
         return trio.run(serve, *arguments)
     except BaseExceptionGroup as group:
-        starting, other = group.split(StartError)
-        if other is not None or starting is None:
+        start_errors, other = group.split(StartError)
+        if other is not None or start_errors is None:
             raise
-        raise first(starting) from None
+        raise first(start_errors) from None
 
 
 def settle_the_collector() -> None:
-    """For a process whose start is done."""
-    gc.freeze()  # what a start makes stays; nothing of it is worth a look
+    """Configure and enable the garbage collector once startup is complete."""
+    gc.freeze()  # Objects from startup live forever, so there is no point in examining them.
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()
 
 
 async def _serve(broker: Broker, ready: Callable[[], None]) -> int:
     async with trio.open_nursery() as nursery:
-        await nursery.start(stop_on_signals, broker.stop)  # before anybody is told that the broker is ready
+        # Signal handlers must be installed before the ready line is printed.
+        await nursery.start(stop_on_signals, broker.stop)
 
         def when_ready() -> None:
             ready()
-            from pykbroker.late_imports import import_the_rest  # itself the first of them
+            from pykbroker.late_imports import import_the_rest
 
             nursery.start_soon(import_the_rest, broker.world.threads)
 
@@ -109,7 +109,7 @@ async def _serve(broker: Broker, ready: Callable[[], None]) -> int:
 async def stop_on_signals(
     stop: Callable[[int], object], task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Calls `stop` with the exit code."""
+    """Call `stop` with the exit code when a termination signal arrives."""
     loop = trio.lowlevel.current_trio_token()
     with endings_heard(lambda exit_code: loop.run_sync_soon(stop, exit_code)):
         task_status.started()
@@ -117,13 +117,12 @@ async def stop_on_signals(
 
 
 def announce(broker: Broker, paths: DataPaths, ready_fd: int | None) -> None:
-    """The one line that says that the broker is ready, and HOST:PORT to who asked for it."""
-    reached = [reached_at(address.host, sock.port) for address, sock in broker.ports.sockets]
-    say(f"pykbroker is ready on {', '.join(reached)}; data in {', '.join(paths.log_dirs)}")
-    tell_ready(ready_fd, reached[0])
+    """Print the ready line, and write HOST:PORT to `ready_fd` if there is one."""
+    addresses = [reached_at(address.host, sock.port) for address, sock in broker.ports.sockets]
+    say(f"pykbroker is ready on {', '.join(addresses)}; data in {', '.join(paths.log_dirs)}")
+    tell_ready(ready_fd, addresses[0])
 
 
 def first(group: BaseExceptionGroup[StartError]) -> StartError:
-    """The first StartError in what a nursery gathered."""
     error = group.exceptions[0]
     return first(error) if isinstance(error, BaseExceptionGroup) else error

@@ -1,14 +1,14 @@
-"""The log that people read: short lines on stderr, from the standard logging module, which Trio has imported anyway.
+"""Application logging: short lines on stderr through the standard `logging` module, which Trio imports anyway.
 
-    09:12:33.120 INFO    broker  listening on 127.0.0.1:9092
+    09:12:33.120 INFO    broker  Emulating Kafka 3.9.1 in KRaft mode
 
-A module takes its logger with `get_logger(__name__)`; nothing is configured until `configure`, which the command line
-calls, so that a test or an embedding program keeps its own handlers.
+Each module calls `get_logger(__name__)`. Only the command line calls `configure`, so a test or an embedding program
+keeps its own handlers.
 
-Lines are written by the broker's one loop, which must not wait for whoever reads them: a pipe that nobody empties, a
-terminal that was stopped with Ctrl-S. So a line that does not fit now is dropped and counted, and the next one that fits
-tells the count. The same goes for a full disk, and for the few lines that are no log (`tell`). What a peer can cause again
-and again is told at the first, tenth, hundredth ... time (`Repetitions`).
+The event loop writes the lines and must never block on their reader, such as a full pipe or a terminal that was paused
+with Ctrl-S. A line that cannot be written immediately is dropped and counted, and the next line reports the count.
+Output is also dropped on a full disk, and by `print_line`. An event that a client can cause repeatedly is logged only
+on its 1st, 10th, 100th ... occurrence (`RepetitionCounter`).
 """
 
 from __future__ import annotations
@@ -22,24 +22,23 @@ from typing import TextIO
 
 from pykbroker.errors import shortened
 
-MAX_LINE = 2000  # characters of a message
-PIPE_BUF = 4096  # bytes that a pipe takes at once without waiting, when it says that it takes any
-PEACE_MS = 60_000  # after which a repetition is news again
+MAX_LINE = 2000  # characters per message
+PIPE_BUF = 4096  # A pipe that is reported writable accepts this many bytes without blocking.
+PEACE_MS = 60_000  # After this long, an event counts as new again.
 MOST_REMEMBERED = 1000
 NAMED_BROKER = "broker "
-"""How the name of a thread begins whose lines are about one of several brokers; they begin with it, too."""
+"""The prefix of the name of a thread that runs one of several brokers. Its log messages start with the thread's name."""
 LEVELS = ("debug", "info", "warning", "error")
 
 _FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(short)s  %(message)s"
 
 
 def get_logger(name: str) -> logging.Logger:
-    """The logger of a module, named as the module is."""
     return logging.getLogger(name)
 
 
 def configure(level: str) -> None:
-    """Log from `level` (one of LEVELS) up to stderr. A second call changes the level only."""
+    """Log to stderr at `level`, which is one of LEVELS. A second call changes only the level."""
     root = logging.getLogger("pykbroker")
     root.setLevel(level.upper())
     root.propagate = False
@@ -56,41 +55,42 @@ def _stderr_handler() -> logging.Handler:
         sys.stderr.fileno()
         return LineHandler(sys.stderr)
     except (AttributeError, OSError, ValueError):
-        # There is none, or it belongs to a program that embeds the command line.
+        # There is no stderr, or a program that embeds the command line has replaced it.
         return logging.StreamHandler()
 
 
 class LineHandler(logging.Handler):
-    """Writes lines to a file that may be a pipe, and never waits for its reader.
+    """A log handler that never blocks on its stream, which may be a pipe.
 
-    The file is asked for its descriptor each time: when it is closed, something else has that number soon, a log perhaps.
+    It gets the stream's file descriptor for every line. Once the stream is closed, the number can be reused for another
+    file, such as a log segment.
     """
 
     def __init__(self, stream: TextIO) -> None:
         super().__init__()
         self._stream = stream
-        self._lost = 0
+        self._dropped = 0
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
             text = self.format(record)
-        except Exception as error:  # a wrong call of a logger is a bug, and no reason to fail
-            text = f"a log line of {record.pathname}:{record.lineno} cannot be written: {error!r}"
-        if self._lost:
-            text = f"(lines lost here, because nobody read them: {self._lost})\n{text}"
+        except Exception as error:  # A wrong logging call is a bug, but must not stop the broker.
+            text = f"Failed to format the log line at {record.pathname}:{record.lineno}: {error!r}"
+        if self._dropped:
+            text = f"({self._dropped} log lines were dropped because stderr was not writable)\n{text}"
         try:
             fd = self._stream.fileno()
         except ValueError:
             return
         is_written = write_now(fd, f"{text}\n".encode(self._stream.encoding, "backslashreplace"))
-        self._lost = 0 if is_written else self._lost + 1
+        self._dropped = 0 if is_written else self._dropped + 1
 
 
 def settle_process() -> None:
-    """Before a command line is read.
+    """Make sure that file descriptors 0 to 2 are open, and set up the Windows console. Call this first.
 
-    Whoever started us may have closed some of the first three descriptors. The next file to be opened, a log perhaps,
-    would get the number, and what a library complains of would be written there.
+    The parent process may have closed one of them. The next file to be opened, such as a log segment, would get that
+    number, and a library's error output would be written into it.
     """
     while (fd := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
@@ -103,7 +103,7 @@ def settle_process() -> None:
 
 
 def write_now(fd: int, data: bytes) -> bool:
-    """False if not all of it could be written without waiting."""
+    """Write without blocking, and return whether all of the data was written."""
     if sys.platform == "win32":
         from pykbroker.windows import streams
 
@@ -121,44 +121,45 @@ def write_now(fd: int, data: bytes) -> bool:
 
 
 def tell(stream: TextIO | None, line: str) -> bool:
-    """Writes a line to one of the standard streams; False if that cannot be. Letters that the terminal lacks are escaped.
+    """Write a line to a standard stream without blocking, and return whether that succeeded.
 
-    Nothing stays in the stream's buffer, where it would spoil the exit code.
+    Characters that the stream cannot encode are escaped. Nothing stays in the stream's buffer, because a failed flush
+    at exit would change the exit code.
     """
-    if stream is None:  # it was closed before this process began
+    if stream is None:  # It was closed before this process started.
         return False
     try:
         fd = stream.fileno()
-    except (OSError, ValueError):  # it belongs to a program that embeds the command line
+    except (OSError, ValueError):  # A program that embeds the command line has replaced it.
         print(line, file=stream, flush=True)
         return True
     return write_now(fd, f"{line}\n".encode(stream.encoding, "backslashreplace"))
 
 
 class Repetitions:
-    """Counts what happens again and again, so that not every time becomes a line. freely: how many are worth one anyway."""
+    """A counter that limits how often a repeated event is logged. The first `always_log` occurrences are all logged."""
 
     def __init__(self, monotonic_ms: Callable[[], int], freely: int = 1) -> None:
         self._monotonic_ms = monotonic_ms
-        self._freely = freely
-        self._seen: dict[Hashable, tuple[int, int]] = {}  # how often, and when last
+        self._always_log = freely
+        self._seen: dict[Hashable, tuple[int, int]] = {}  # (occurrences, time of the last one)
 
-    def count(self, what: Hashable) -> int:
-        """How often it has happened in a row, this time included, if that is worth a line: 1, 10, 100 ... times; else 0."""
+    def count(self, event: Hashable) -> int:
+        """Record an occurrence. Return its number if it should be logged (1, 10, 100 ...), and otherwise 0."""
         now_ms = self._monotonic_ms()
-        times, last_ms = self._seen.pop(what, (0, now_ms))
+        times, last_ms = self._seen.pop(event, (0, now_ms))
         times = 1 if now_ms - last_ms > PEACE_MS else times + 1
         if len(self._seen) >= MOST_REMEMBERED:
             del self._seen[next(iter(self._seen))]
-        self._seen[what] = times, now_ms
-        return times if times <= self._freely or str(times).strip("0") == "1" else 0
+        self._seen[event] = times, now_ms
+        return times if times <= self._always_log or str(times).strip("0") == "1" else 0
 
 
 class ShortFormatter(logging.Formatter):
-    """The last part of the module's name stands for it: `pykbroker.server.net.listener` is `listener`.
+    """A formatter that shortens logger names: `pykbroker.server.net.listener` becomes `listener`.
 
-    A message is one line of bounded length, whatever a peer wrote into the names that it quotes: what is not printable is
-    escaped, and the middle of a long one is left out.
+    Each message becomes one line of bounded length, even if it quotes a client's input. Unprintable characters are
+    escaped, and the middle of a long message is removed.
     """
 
     def format(self, record: logging.LogRecord) -> str:

@@ -1,7 +1,7 @@
-"""What protects a broker: TLS, logins, the authorizer, quotas, and how it comes in at other brokers.
+"""The security components of a broker: TLS, SASL, the authorizer, quotas and inter-broker credentials.
 
-A broker without any of it imports nothing of it, and its requests pay nothing: each part is made when a setting, or a quota
-that somebody sets while it runs, asks for it. Without a part, its attribute here is None.
+Each component is imported and built only when a setting or a quota needs it. A broker without security therefore pays
+nothing for it, at startup or per request.
 """
 
 from __future__ import annotations
@@ -49,25 +49,23 @@ if TYPE_CHECKING:
     from zk.store import Store
 
 Configs = Mapping[str, Mapping[str, str]]
-"""What is set on entities, by their paths below /config."""
+"""Entity configs, by path below /config."""
 
-CREATION_RATE, NO_BOUND = "max.connection.creation.rate", (1 << 31) - 1
+CREATION_RATE, UNLIMITED = "max.connection.creation.rate", (1 << 31) - 1
 
 
 class Protection:
-    """Of one broker."""
+    """The security components of one broker. An attribute is None while its component is not needed."""
 
     authorizer: Authorizer | None = None
-    """Without one, everybody may do everything."""
     quotas: Meter | None = None
-    """Without them, nobody has to wait."""
     rights: ClientRights | None = None
-    """Asks the authorizer, once clients are served."""
+    """Checks requests against the authorizer. It is set by `start`."""
     tokens: DelegationTokens | None = None
     _certificates: NewCertificates | None = None
-    _dispatcher: Dispatcher | None = None  # once clients are served
-    _client_quotas: ClientQuotas | None = None  # once there are settings of users or client ids
-    _connection_rates: ConnectionRates | None = None  # once new connections are bounded
+    _dispatcher: Dispatcher | None = None  # Set by `start`.
+    _client_quotas: ClientQuotas | None = None  # Built for the first user or client ID config.
+    _connection_rates: ConnectionRates | None = None  # Built for the first connection rate limit.
 
     def __init__(
         self,
@@ -78,43 +76,52 @@ class Protection:
         around: Sequence[Around],
         quorum: QuorumPlan | None = None,
     ) -> None:
-        """config: as it is now. around: as in `Dispatcher`, whether or not there is a gate. Raises: ConfigError."""
+        """Load the TLS and SASL settings, or raise ConfigError.
+
+        Args:
+            config: Returns the current config, including dynamic settings.
+            wrappers: The request wrappers that apply with or without an authorizer, as in `Dispatcher`.
+        """
         self._static_config = static_config
         self._config = config
         self._metadata = metadata
         self._world = world
-        self._around = around
+        self._wrappers = around
         self.between = between_brokers(static_config)
         self.tls = tls_of(static_config, self.between)
-        self._logins = {
-            each.name: self._offered_logins(each.name)
+        self._sasl_mechanisms = {
+            each.name: self._enabled_mechanisms(each.name)
             for each in listeners_of(static_config)
             if each.protocol.startswith("SASL_")
         }
         self.controller = None if quorum is None else controller_network_of(static_config, quorum, world)
         self._listeners: Sequence[Listener] = ()
-        self._first_users: Mapping[str, str] = {}
+        self._initial_users: Mapping[str, str] = {}
         if first_users := static_config.text("pykbroker.create.users"):
             from pykbroker.server.security.first_users import wanted_users
 
-            self._first_users = wanted_users(first_users)
+            self._initial_users = wanted_users(first_users)
 
     def ways_to_brokers(self, broker_id: int, poller: Callable[[], Poller]) -> Ways:
-        """Raises: ConfigError."""
+        """Return the network for inter-broker connections, with TLS and SASL if configured, or raise ConfigError."""
         if self.between.protocol == "PLAINTEXT":
             return self._world.network
         from pykbroker.server.peers.secured import Secured, login_between
 
         tls = self.tls.get(self.between.listener)
-        log_in = login_between(self._static_config, self.between, self._world, f"broker-{broker_id}")
-        return Secured(self._world, None if tls is None else tls.of_client, log_in, poller)
+        authenticate = login_between(self._static_config, self.between, self._world, f"broker-{broker_id}")
+        return Secured(self._world, None if tls is None else tls.of_client, authenticate, poller)
 
-    # Before clients are served.
+    # Startup.
 
     def open(self, store: Store, registered: Callable[[], Awaitable[None]]) -> None:
-        """What stands in the znodes. registered: returns when this broker is, in the session of now. Raises: ConfigError."""
+        """Build the components whose state is in the metadata store: delegation tokens and the authorizer.
+
+        Args:
+            registered: Waits until this broker is registered in its current session.
+        """
         config, clock = self._static_config, self._world.clock
-        # The second is its name before Kafka 3.0.
+        # The second name is the one before Kafka 3.0.
         key = config.text("delegation.token.secret.key") or config.text("delegation.token.master.key")
         if key:
             from pykbroker.server.security.tokens import tokens_with
@@ -127,7 +134,7 @@ class Protection:
             self.authorizer = Authorizer(authorization, store, registered, self._world, self._metadata.stir)
 
     async def load(self) -> None:
-        """Raises: ZkError."""
+        """Read the delegation tokens and ACLs from the metadata store."""
         if self.tokens is not None:
             await self.tokens.load()
         if self.authorizer is not None:
@@ -141,7 +148,7 @@ class Protection:
         is_controller: Callable[[], bool],
     ) -> None:
         self._dispatcher = dispatcher
-        self._guard_requests()
+        self._install_wrappers()
         if self.tls:
             from pykbroker.server.net.new_certificates import NewCertificates
 
@@ -149,24 +156,23 @@ class Protection:
             nursery.start_soon(self._certificates.run)
         if self.controller is not None and not self.controller.listeners:  # A voter's loop does this itself.
             nursery.start_soon(self.controller.renew_certificates)
-        for offered in self._logins.values():
-            nursery.start_soon(offered.run)
+        for mechanisms in self._sasl_mechanisms.values():
+            nursery.start_soon(mechanisms.run)
         if self.tokens is not None:
             nursery.start_soon(self.tokens.run, registered, is_controller)
         if self.authorizer is not None:
             nursery.start_soon(self.authorizer.run)
 
     def login(self, listener: str, broker: Services, dispatcher: Dispatcher) -> Service | None:
-        """Who serves a client of that listener until it has logged in."""
-        offered = self._logins.get(listener)
-        if offered is None:
+        """Return the service that handles a connection until it has authenticated, or None if the listener has no SASL."""
+        mechanisms = self._sasl_mechanisms.get(listener)
+        if mechanisms is None:
             return None
         from pykbroker.api.login import Door
 
-        return Door(broker, dispatcher, offered)
+        return Door(broker, dispatcher, mechanisms)
 
-    def _offered_logins(self, listener: str) -> OfferedMechanisms:
-        """Raises: ConfigError."""
+    def _enabled_mechanisms(self, listener: str) -> OfferedMechanisms:
         from pykbroker.server.security.offered_mechanisms import Accounts, OfferedMechanisms
 
         accounts = Accounts(
@@ -177,31 +183,32 @@ class Protection:
         return OfferedMechanisms(listener, self._config, accounts, self._world)
 
     async def create_first_users(self, configs: ConfigAdmin) -> None:
-        """Has ended when they can log in."""
-        if self._first_users:
+        """Create the users of `pykbroker.create.users`, and wait until they can authenticate."""
+        if self._initial_users:
             from pykbroker.server.security.first_users import create_first_users
 
             await create_first_users(
-                self._first_users,
+                self._initial_users,
                 lambda: self._metadata.image,
                 configs,
                 self._world.clock,
                 self._world.threads,
             )
 
-    # While it runs.
+    # Changes while the broker runs.
 
     async def check_change(self, before: BrokerConfig, after: BrokerConfig) -> None:
-        """Whether listeners can use the new settings of TLS and logins. If they could not use the former ones either, who
-        mends them one by one is let. Raises: ConfigError.
+        """Raise ConfigError if a listener cannot use the new TLS or SASL settings.
+
+        If the old settings were unusable too, the change is accepted, so that an operator can fix them one at a time.
         """
         if self.controller is not None:
-            refuse_dynamic_controller_settings(before, after)
-        if dynamic(before, "sasl.") != dynamic(after, "sasl."):
-            for offered in self._logins.values():
-                if (lacks := offered.problem(after)) and not offered.problem(before):
-                    raise lacks
-        if dynamic(before, "ssl.") == dynamic(after, "ssl."):
+            reject_dynamic_controller_settings(before, after)
+        if dynamic_settings(before, "sasl.") != dynamic_settings(after, "sasl."):
+            for mechanisms in self._sasl_mechanisms.values():
+                if (error := mechanisms.problem(after)) and not mechanisms.problem(before):
+                    raise error
+        if dynamic_settings(before, "ssl.") == dynamic_settings(after, "ssl."):
             return
         for name, tls in self.tls.items():
             problem = await self._world.threads.run(tls.problem, ListenerSettings(after, name))
@@ -212,11 +219,11 @@ class Protection:
         if self._certificates is not None:
             self._certificates.settings_changed()
 
-    def _guard_requests(self) -> None:
-        """Again whenever quotas begin or end."""
+    def _install_wrappers(self) -> None:
+        """Install the authorization and quota wrappers. This is repeated whenever quotas are enabled or disabled."""
         if self._dispatcher is None:
             return
-        around = list(self._around)
+        around = list(self._wrappers)
         if self.authorizer is not None:
             from pykbroker.api.client_rights import ClientRights
             from pykbroker.api.gate import guard
@@ -226,12 +233,12 @@ class Protection:
         self._dispatcher.surround(*around, measured=None if self.quotas is None else self.quotas.measured)
 
     def bound_new_connections(self, listeners: Sequence[Listener], quotas: Configs = NOTHING) -> None:
-        """To these listeners, as settings and quotas want it now. quotas: those that have changed."""
+        """Apply the connection rate limits to the listeners. `quotas` has the entity configs that have changed."""
         self._listeners = listeners
         names = [listener.name for listener in listeners]
         rates = self._connection_rates
         if rates is None:
-            if not (has_any(quotas, "ips/") or any(self._bounds_listener(name) for name in names)):
+            if not (has_entity_of_type(quotas, "ips/") or any(self._has_rate_limit(name) for name in names)):
                 return
             from pykbroker.server.security.connection_rates import ConnectionRates
 
@@ -244,15 +251,15 @@ class Protection:
         for listener in listeners:
             listener.rates = rates
 
-    def _bounds_listener(self, name: str) -> bool:
-        return ListenerSettings(self._config(), name).integer(CREATION_RATE) < NO_BOUND
+    def _has_rate_limit(self, name: str) -> bool:
+        return ListenerSettings(self._config(), name).integer(CREATION_RATE) < UNLIMITED
 
     def take_in_quotas(self, old: ClusterImage, new: ClusterImage) -> None:
-        """Somebody may have set or removed some."""
+        """Apply the quotas that differ between two metadata images."""
         changed = new.configs.changed_since(old.configs)
         self.bound_new_connections(self._listeners, changed)
         if self._client_quotas is None:
-            if not has_any(changed, "users/", "clients/"):
+            if not has_entity_of_type(changed, "users/", "clients/"):
                 return
             from pykbroker.server.security.quotas import ClientQuotas, windows_of
 
@@ -268,7 +275,7 @@ class Protection:
                 for connection in listener.connections:
                     if connection.context is not None:
                         connection.context.cost = None
-            self._guard_requests()
+            self._install_wrappers()
 
 
 def controller_network_of(config: BrokerConfig, plan: QuorumPlan, world: World) -> ControllerNetwork:
@@ -282,42 +289,41 @@ def controller_network_of(config: BrokerConfig, plan: QuorumPlan, world: World) 
     return SecureControllerNetwork(config, plan, world)
 
 
-def dynamic(config: BrokerConfig, kind: str) -> list[dict[str, str]]:
-    """What requests have set of one kind."""
+def dynamic_settings(config: BrokerConfig, kind: str) -> list[dict[str, str]]:
+    """Return the per-broker and the cluster-wide dynamic settings whose names contain `kind`."""
     layers = config.broker_dynamic, config.default_dynamic
     return [{name: text for name, text in each.items() if kind in name} for each in layers]
 
 
-def refuse_dynamic_controller_settings(before: BrokerConfig, after: BrokerConfig) -> None:
+def reject_dynamic_controller_settings(before: BrokerConfig, after: BrokerConfig) -> None:
     """Raise ConfigError for a dynamic setting of a controller listener, which would have no effect."""
     for listener in controller_names(after):
         prefix = f"{LISTENER_PREFIX}{listener.lower()}."
-        for old, new in zip(dynamic(before, prefix), dynamic(after, prefix), strict=True):
+        for old, new in zip(dynamic_settings(before, prefix), dynamic_settings(after, prefix), strict=True):
             for name in (name for name, value in new.items() if old.get(name) != value):
                 fix = "a controller listener uses only static settings; set it in the node's configuration and restart"
                 raise ConfigError(name, "[hidden]", fix)
 
 
-def has_any(configs: Configs, *kinds: str) -> bool:
-    """Settings of such entities."""
-    return any(entity.startswith(kinds) for entity in configs)
+def has_entity_of_type(configs: Configs, *prefixes: str) -> bool:
+    return any(entity.startswith(prefixes) for entity in configs)
 
 
 def tls_of(config: BrokerConfig, between: BetweenBrokers) -> dict[str, ListenerTls]:
-    """Of each listener that has it. Its key stores are files of the machine, also where the logs are in memory.
+    """Return the TLS state of each TLS listener by name, or raise ConfigError.
 
-    Raises: ConfigError.
+    Key stores are always read from the real disk, even if the logs are in memory.
     """
-    found = {}
+    listeners = {}
     files = DiskFiles()
     for address in listeners_of(config):
         if address.protocol.endswith("SSL"):
             from pykbroker.server.net.tls_settings import ListenerTls
 
-            found[address.name] = ListenerTls(
+            listeners[address.name] = ListenerTls(
                 ListenerSettings(config, address.name),
                 files,
                 by_login=address.protocol != "SSL",
                 is_between_brokers=address.name == between.listener,
             )
-    return found
+    return listeners

@@ -1,11 +1,15 @@
-"""The registration of a broker: how it enters its cluster at the start, and comes back into it later on.
+"""The broker's registration in the cluster, at startup and after a lost session.
 
-Once a broker is registered any controller may elect it. So what could be wrong is looked at first, in this order: whether
-the znodes are those that its logs remember, whose cluster it is, and which logs it has lost since its last run. Then the
-logs say what the znodes lack, and the broker registers.
+Once a broker is registered, any controller may elect it as a leader. So before it registers, it checks in this order:
 
-A registration lasts as long as the session with the store. When that was lost, or somebody has deleted the registration, all
-but the broker's own losses is looked at again.
+1. Whether the metadata is lost or older than its log directories.
+2. Whether the metadata and the log directories belong to the same cluster.
+3. Which logs it has lost since its last run.
+
+It then runs metadata recovery if the first check calls for it, and registers.
+
+A registration lasts as long as the session with the metadata store. If the session is lost or the registration is
+deleted, the broker repeats all steps except the third. Kafka counterpart: KafkaZkClient.registerBroker.
 """
 
 from __future__ import annotations
@@ -50,13 +54,21 @@ logger = get_logger(__name__)
 RETRY_S = 0.5
 REFUSED_S = 30.0
 
-# Others write to the znodes, or have put back older ones.
-CHANGED = {each.code for each in (ConnectionLoss, NoNode, BadVersion, NodeExists, NotEmpty)}
+# These errors mean that others are writing to the metadata store, or have restored it from a backup.
+CONCURRENT_CHANGE_CODES = {each.code for each in (ConnectionLoss, NoNode, BadVersion, NodeExists, NotEmpty)}
 
 
 class Registration:
-    """current: in the session of now, if there is one. last_epoch: of the latest; -1 before the first. ordered_over: the
-    number of the connection over which the latest order of a controller has come.
+    """This broker's registration.
+
+    Attributes:
+        current: The registration in the current session, if there is one.
+        last_epoch: The broker epoch of the latest registration, or -1 before the first.
+        controller_connection: The number of the connection that carried the latest controller request.
+
+    Args:
+        broker: What this broker registers.
+        new_cluster_id: The ID to use if this broker creates the cluster.
     """
 
     def __init__(
@@ -72,61 +84,65 @@ class Registration:
         threads: Threads,
         new_cluster_id: str | None,
     ) -> None:
-        """broker: this one, as it offers itself. new_cluster_id: of a cluster that begins with it."""
         self._new_cluster_id = new_cluster_id
         self._threads = threads
         self._broker = broker
         self._broker_id = broker.id
-        self._znodes = znodes
+        self._metadata_store = znodes
         self._store = znodes.store
-        self._znodes_check = znodes_check
+        self._metadata_recovery = znodes_check
         self._log_dirs = log_dirs
         self._metadata = metadata
         self._controller = controller
-        self._orders = orders
+        self._local_commands = orders
         self._clock = clock
         self.current: BrokerImage | None = None
         self.last_epoch = -1
         self.ordered_over = 0
         self._first_epoch = 0
-        self._life = 0  # as in BrokerImage
+        self._incarnation = 0  # as in `BrokerImage`
         self._registered = trio.Event()
-        self._turn = trio.Lock()
+        self._renew_lock = trio.Lock()
         self._store.listen(self._session_changed)
 
     def _session_changed(self, state: KeeperState) -> None:
         if state in (KeeperState.EXPIRED, KeeperState.CLOSED):
-            self.current = None  # so that no order for the former registration is carried out
-            if self._registered.is_set():  # else there are some who wait for it already
+            self.current = None  # Controller requests for the old registration must be rejected.
+            if self._registered.is_set():  # Otherwise tasks may already be waiting for this event.
                 self._registered = trio.Event()
 
     async def wait(self) -> None:
-        """Returns when this broker is registered, in the session of now."""
+        """Wait until this broker is registered in its current session."""
         await self._registered.wait()
 
     async def enter(self, load: Callable[[], Awaitable[None]]) -> None:
-        """At the start. load: reads what else the broker needs of the znodes, once they are right.
+        """Run the checks and register for the first time.
 
-        Raises: StartError, ZkError, MalformedZnode.
+        Args:
+            load: Reads the other metadata that the broker needs. It is called after metadata recovery.
+
+        Raises:
+            StartError, ZkError, MalformedZnode: Startup fails.
         """
-        await self._znodes.wait_ready()
-        doubt = await self._znodes_check.doubt_at_start()
+        await self._metadata_store.wait_ready()
+        loss = await self._metadata_recovery.doubt_at_start()
         cluster_id = await broker_registration.prepare(
             self._store, self._log_dirs.cluster_id, self._clock, self._new_cluster_id
         )
-        died = not self._log_dirs.left_cleanly
+        unclean_shutdown = not self._log_dirs.left_cleanly
         self._log_dirs.identify(self._broker_id, cluster_id)
-        is_shared, files, dirs = self._znodes.is_shared, self._log_dirs.files, self._log_dirs.dirs
-        had = len(dirs) if is_shared else replaced_disks.noted_directories(files, dirs)
+        is_shared, files, dirs = self._metadata_store.is_shared, self._log_dirs.files, self._log_dirs.dirs
+        previous_dir_count = len(dirs) if is_shared else replaced_disks.noted_directories(files, dirs)
         may_lack_logs = is_shared or (
-            (self._log_dirs.has_new or had > len(dirs)) and bool(await children(self._store, BROKER_TOPICS))
+            (self._log_dirs.has_new or previous_dir_count > len(dirs))
+            and bool(await children(self._store, BROKER_TOPICS))
         )
         if not is_shared:
             with start_errors(",".join(self._log_dirs.paths)):
                 life = replaced_disks.noted_life(files, self._log_dirs.paths)
-            self._life = life or replaced_disks.FIRST_LIFE
+            self._incarnation = life or replaced_disks.FIRST_LIFE
         if may_lack_logs:
-            # Nothing that a broker alone should pay for.
+            # Imported late, because a standalone broker rarely needs it.
             from pykbroker.server.znode_recovery import lost_logs
 
             run = await lost_logs.begin_run(
@@ -134,36 +150,37 @@ class Registration:
                 self._broker_id,
                 self._log_dirs,
                 is_shared,
-                died,
+                unclean_shutdown,
                 self._controller.registered_brokers.read,
             )
-            self._life = run.life or self._life
-        if doubt is not None:
-            self._znodes.make_durable()  # what was lost is not to be lost again
-            await self._znodes_check.put_in(doubt)
+            self._incarnation = run.life or self._incarnation
+        if loss is not None:
+            self._metadata_store.make_durable()  # The recovered metadata must not be lost again.
+            await self._metadata_recovery.put_in(loss)
         await load()
-        if died:
-            self._znodes.make_durable()  # new leader epochs are durable before they are used
-        await self._register(cluster_id, died)
+        if unclean_shutdown:
+            self._metadata_store.make_durable()  # New leader epochs must be durable before they are used.
+        await self._register(cluster_id, unclean_shutdown)
         if may_lack_logs:
             await lost_logs.note_run(self._store, self._broker_id, run)
-        if had != len(dirs):
-            with suppress(OSError):  # a full disk: a later start notes it
+        if previous_dir_count != len(dirs):
+            with suppress(OSError):  # If the disk is full, a later startup records it.
                 replaced_disks.note_directories(files, dirs)
 
-    async def _register(self, cluster_id: str, died: bool) -> None:
-        broker = self._broker._replace(first_epoch=self._first_epoch, life=self._life)
-        registered = await self._controller.start(cluster_id, broker, died)
+    async def _register(self, cluster_id: str, unclean_shutdown: bool) -> None:
+        broker = self._broker._replace(first_epoch=self._first_epoch, life=self._incarnation)
+        registered = await self._controller.start(cluster_id, broker, unclean_shutdown)
         self.current, self.last_epoch, self._first_epoch = registered, registered.epoch, registered.since
         self._registered.set()
 
     async def begin_life(self, has_doubtful_log: trio.Event) -> None:
-        """When a log turns out to be shorter than it was, this broker says so by another life of its logs
-        (log/replaced_disks.py), and by another registration. Once is enough: no log of the former life counts any more, and
-        all are compared.
+        """Start a new log incarnation and register again if a log turns out to be shorter than it was.
+
+        Once is enough: no log of the old incarnation counts as intact any more, so all of them are compared before an
+        election (log/replaced_disks.py).
         """
         await has_doubtful_log.wait()
-        if not self._znodes.is_shared:
+        if not self._metadata_store.is_shared:
             return
         from pykbroker.server.znode_recovery import lost_logs
 
@@ -171,66 +188,72 @@ class Registration:
             with suppress(ZkError):
                 await self.wait()
                 last = await lost_logs.last_run(self._store, self._broker_id)
-                begun = await self._threads.run(lost_logs.next_run, self._log_dirs, last, False)
-                self._life = begun.life
-                await lost_logs.note_run(self._store, self._broker_id, begun)
-                # Who watches the brokers renews it.
+                new_run = await self._threads.run(lost_logs.next_run, self._log_dirs, last, False)
+                self._incarnation = new_run.life
+                await lost_logs.note_run(self._store, self._broker_id, new_run)
+                # `ClusterMembership` notices the missing registration and renews it.
                 await broker_registration.withdraw(self._store, self._broker_id)
                 return
             await trio.sleep(RETRY_S)
 
     async def renew(self) -> None:
-        """The registration is gone: the session was lost, and another one has begun, or somebody has deleted it."""
+        """Register again after the session was replaced or the registration was deleted."""
         cluster_id = self._metadata.image.cluster_id
         if not cluster_id:
-            return  # the start has not come so far, and fails
-        self._orders.put_in_doubt()
-        # Of two at once the later one takes back what the earlier one has written, which would end as the current one.
-        async with self._turn:
+            return  # Startup has not got this far, and will fail.
+        self._local_commands.put_in_doubt()
+        # Renewals must not overlap. The later one withdraws the earlier one's registration, which could otherwise end up
+        # as `current`.
+        async with self._renew_lock:
             await self._renew(cluster_id)
 
     async def _renew(self, cluster_id: str) -> None:
         while True:
             try:
-                doubt = await self._znodes_check.doubt()
+                loss = await self._metadata_recovery.doubt()
                 await broker_registration.withdraw(self._store, self._broker_id)
-                if doubt is not None:  # they were lost, or put back from a copy, while this broker ran
+                # The metadata was lost or restored from a backup while this broker ran.
+                if loss is not None:
                     self.current = None
-                    self._orders.lead_nothing()
+                    self._local_commands.lead_nothing()
                     await broker_registration.prepare(self._store, cluster_id, self._clock)
-                    await self._znodes_check.put_in(doubt)
-                self._orders.lead_again()
-                await self._register(cluster_id, died=False)
-                self._orders.repeat(self._metadata.image)
+                    await self._metadata_recovery.put_in(loss)
+                self._local_commands.lead_again()
+                await self._register(cluster_id, unclean_shutdown=False)
+                self._local_commands.repeat(self._metadata.image)
                 return
             except SessionExpired:
-                return  # and this is called again for the next one
+                return  # `renew` is called again for the next session.
             except broker_registration.RegisteredAlready as error:
-                # Of a session of our own that was given up, or of another broker, which others may still stop.
-                logger.warning("this broker waits until it can register: %s", error)
+                # The registration belongs to a session that this broker has abandoned, or to another broker with this ID,
+                # which the operator may yet stop.
+                logger.warning("Waiting to register with the cluster: %s", error)
                 with suppress(ZkError), trio.move_on_after(REFUSED_S):
                     await broker_registration.wait_unregistered(self._store, self._broker_id)
-            except StartError as error:  # another cluster is there now: others may still see to that
-                logger.error("this broker cannot register: %s", error)
+            except StartError as error:  # The store now has another cluster, which the operator may yet fix.
+                logger.error("Cannot register with the cluster; retrying in %g s: %s", REFUSED_S, error)
                 await trio.sleep(REFUSED_S)
             except (ZkError, ApiError, OSError) as error:
-                logger.warning("this broker cannot register now: %s", error)
+                logger.warning("Failed to register with the cluster; retrying: %s", error)
                 await trio.sleep(RETRY_S)
 
 
 def failed(error: ApiError | ZkError) -> StartError:
-    """Why the broker did not enter its cluster."""
+    """Convert an error from the first registration into a StartError, or a StartInterrupted if a retry can help."""
     if isinstance(error, ApiError):
         if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
             return StartError(str(error.message), ExitCode.IOERR)
         return StartInterrupted(f"the broker could not become the controller ({error})")
-    if error.code in CHANGED:
-        return StartInterrupted(f"the znodes changed while the broker started ({error})")
+    if error.code in CONCURRENT_CHANGE_CODES:
+        return StartInterrupted(f"the metadata changed during startup ({error})")
     if error.code == ZkError.code:
-        return StartInterrupted(f"ZooKeeper cannot write now, as when its disk is full ({error})")
-    fix = "a broker needs all rights there"
+        return StartInterrupted(f"the metadata store cannot write; its disk may be full ({error})")
+    fix = "the broker needs all permissions on it"
     if error.code == LoginRequired.code:
-        fix = "a broker does not log in there: give it neither `enforce.auth.enabled` nor `sessionRequireClientSASLAuth`"
+        fix = (
+            "brokers do not authenticate to ZooKeeper with SASL, so disable `enforce.auth.enabled` and"
+            " `sessionRequireClientSASLAuth` on it"
+        )
     elif error.code == NoAuth.code:
-        fix += ": `zookeeper-security-migration.sh --zookeeper.acl=unsecure`, of Apache Kafka 3.9, gives them"
-    return StartError(f"ZooKeeper refuses what the broker asks of it ({error}); {fix}", ExitCode.NOPERM)
+        fix += "; Apache Kafka 3.9's `zookeeper-security-migration.sh --zookeeper.acl=unsecure` grants them"
+    return StartError(f"the metadata store rejected a request ({error}); {fix}", ExitCode.NOPERM)

@@ -1,4 +1,4 @@
-"""Ids of topics, clusters and members: 16 bytes, which Kafka writes as 22 characters of URL-safe base64 without padding."""
+"""Topic, cluster and member IDs: 16 bytes, written as 22 characters of URL-safe base64. Kafka counterpart: Uuid."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ def format_uuid(uuid: bytes) -> str:
 
 
 def parse_uuid(text: str) -> bytes:
-    """Raises: ValueError if it is not such a text."""
+    """Parse an ID, or raise ValueError."""
     try:
         uuid = a2b_base64(text.encode("ascii").translate(_FROM_URL) + b"==")
     except (Base64Error, UnicodeEncodeError) as error:
-        raise ValueError(f"{text!r} is no id of 22 characters in URL-safe base64") from error
+        raise ValueError(f"{text!r} is not an ID of 22 characters in URL-safe base64") from error
     if len(uuid) != 16:
-        raise ValueError(f"{text!r} is {len(uuid)} bytes long, an id has 16")
+        raise ValueError(f"{text!r} decodes to {len(uuid)} bytes, but an ID has 16")
     return uuid

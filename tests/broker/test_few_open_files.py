@@ -39,7 +39,7 @@ def test_logs_have_their_files_while_clients_have_all_that_they_can_get(tmp_path
         assert client.alive()
         for _ in range(OPEN_FILES * 3 // 4):
             stack.enter_context(Client(serve.address))
-        eventually(lambda: any("no connection can be taken" in line for line in serve.complaints()))
+        eventually(lambda: any("cannot accept connections" in line for line in serve.complaints()))
         assert client.create("t", PARTITIONS) == 0
         write_all(client)
         read_all(client)

@@ -254,7 +254,7 @@ def test_clients_cannot_have_every_file_descriptor(own: Serve) -> None:
         first = stack.enter_context(Client(own.address))
         assert first.alive()
         connect_many(stack, own, 600)
-        eventually(lambda: any("no connection can be taken" in line for line in own.complaints()))
+        eventually(lambda: any("cannot accept connections" in line for line in own.complaints()))
         assert first.create("late", partitions=20) == 0
         assert first.produce("late", batch(b"x")).error_code == 0
         assert first.call("InitProducerId", 1, transactional_id=None).error_code == 0

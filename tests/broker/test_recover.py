@@ -44,8 +44,8 @@ def test_topics_come_back_when_the_znodes_are_damaged_and_when_they_are_lost(own
         assert client.fetch("t").high_watermark == 2
         assert client.produce("t", batch(b"3")).base_offset == 2
     assert own.stop() == 0
-    assert "the znodes are lost" in own.err
-    assert "1 topics are back from their logs: t" in own.err
+    assert "the metadata is lost" in own.err
+    assert "Recovered 1 topics from their logs: t" in own.err
     assert recover(own) == "t: is known\n"
 
 

@@ -165,8 +165,10 @@ def test_a_broker_without_its_zookeeper_says_what_to_do(tmp_path: Path) -> None:
     broker = Serve(tmp_path, settings=settings)
     os.close(broker.launch())
     assert broker.wait() == 75
-    assert "looking for ZooKeeper at 127.0.0.1:1, for up to 3000 ms" in broker.err
-    assert "zookeeper.connect=127.0.0.1:1: no server took us within 3000 ms (127.0.0.1:1: Conn" in broker.err
+    assert "Connecting to the metadata store at 127.0.0.1:1 for up to 3000 ms" in broker.err
+    assert (
+        "cannot connect to the metadata store at 127.0.0.1:1 within 3000 ms (127.0.0.1:1: Conn" in broker.err
+    )
 
 
 async def test_the_znodes_of_a_broker_are_served_beside_it(tmp_path: Path) -> None:

@@ -54,5 +54,5 @@ def test_what_is_wrong_is_told() -> None:
     with pytest.raises(StartError, match="No such file"):
         read_client_settings("missing.properties")
     login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-256"}
-    with pytest.raises(ConfigError, match="who logs in at brokers by SCRAM-SHA-256"):
+    with pytest.raises(ConfigError, match="SCRAM-SHA-256 user name or password is missing"):
         ClientSettings(login).login(CLOCK)

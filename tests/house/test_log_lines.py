@@ -16,7 +16,7 @@ def line(text: str) -> logging.LogRecord:
     return logging.LogRecord("x", logging.INFO, "x.py", 1, "%s", (text,), None)
 
 
-def test_a_line_says_which_of_several_brokers_it_is_about() -> None:
+def test_line_names_its_broker() -> None:
     said: list[str] = []
 
     class Handler(logging.Handler):
@@ -42,7 +42,7 @@ def address_of(broker: Broker) -> tuple[str, int]:
     return host, int(port)
 
 
-def test_a_pipe_that_nobody_reads_costs_lines_and_no_time() -> None:
+def test_full_pipe_drops_lines_without_blocking() -> None:
     read_fd, write_fd = os.pipe()
     try:
         handler = LineHandler(os.fdopen(write_fd, "w", closefd=False))
@@ -54,7 +54,7 @@ def test_a_pipe_that_nobody_reads_costs_lines_and_no_time() -> None:
         assert 0 < lost < 1000
         handler.emit(line("after"))
         assert os.read(read_fd, 1 << 20).decode() == (
-            f"(lines lost here, because nobody read them: {lost})\nafter\n"
+            f"({lost} log lines were dropped because stderr was not writable)\nafter\n"
         )
         handler.emit(line("next"))
         assert os.read(read_fd, 1 << 20) == b"next\n"
@@ -63,7 +63,7 @@ def test_a_pipe_that_nobody_reads_costs_lines_and_no_time() -> None:
         os.close(write_fd)
 
 
-def test_a_reader_that_is_gone() -> None:
+def test_closed_pipe_raises_nothing() -> None:
     read_fd, write_fd = os.pipe()
     os.close(read_fd)
     try:
@@ -72,7 +72,7 @@ def test_a_reader_that_is_gone() -> None:
         os.close(write_fd)
 
 
-def test_a_wrong_call_is_told_and_raises_nothing() -> None:
+def test_bad_format_arguments_are_logged_without_raising() -> None:
     read_fd, write_fd = os.pipe()
     try:
         LineHandler(os.fdopen(write_fd, "w", closefd=False)).emit(
@@ -84,7 +84,7 @@ def test_a_wrong_call_is_told_and_raises_nothing() -> None:
         os.close(write_fd)
 
 
-def test_repetitions_are_told_ever_more_rarely() -> None:
+def test_repetitions_are_logged_at_powers_of_ten() -> None:
     clock = SteppingClock(1)
     repetitions = Repetitions(clock.monotonic_ms)
     assert [n for _ in range(2000) if (n := repetitions.count("fault"))] == [1, 10, 100, 1000]
@@ -93,18 +93,18 @@ def test_repetitions_are_told_ever_more_rarely() -> None:
     assert repetitions.count("fault") == 1  # after some peace it is news
 
 
-def test_some_are_told_freely() -> None:
+def test_first_repetitions_are_always_logged() -> None:
     repetitions = Repetitions(SteppingClock().monotonic_ms, freely=5)
     assert [n for _ in range(100) if (n := repetitions.count("host"))] == [1, 2, 3, 4, 5, 10, 100]
 
 
-def test_what_is_remembered_is_bounded() -> None:
+def test_tracked_events_are_bounded() -> None:
     repetitions = Repetitions(SteppingClock().monotonic_ms)
     assert all(repetitions.count(number) == 1 for number in range(5000))
     assert len(repetitions._seen) <= 1000
 
 
-def test_a_file_that_is_closed_hands_its_number_to_nobody(tmp_path: Path) -> None:
+def test_reused_file_descriptor_gets_no_log_lines(tmp_path: Path) -> None:
     """A test, or a program that calls a command, has had standard error for a while."""
     captured = (tmp_path / "captured").open("w")
     handler = LineHandler(captured)

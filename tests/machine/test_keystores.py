@@ -120,7 +120,7 @@ def test_errors_give_the_cause_without_secrets(made: DevCertificates, tmp_path: 
         ({"keystore_location": made.java_broker, "keystore_password": "hunter2"}, "password is wrong"),
         ({"keystore_location": made.java_trust, "keystore_password": made.password}, "no private key"),
         ({"keystore_location": made.broker, "truststore_location": __file__}, "no certificate"),
-        ({"keystore_location": made.broker, "enabled_protocols": "TLSv1.1,TLSv1.3"}, "follow on each other"),
+        ({"keystore_location": made.broker, "enabled_protocols": "TLSv1.1,TLSv1.3"}, "consecutive versions"),
         ({"keystore_location": made.broker, "principal_mapping_rules": "alice"}, "RULE"),
         ({"keystore_key": "hunter2"}, "0 private keys"),
     ):

@@ -80,9 +80,12 @@ def test_old_certificates_on_both_sides(tmp_path: Path, caplog: pytest.LogCaptur
     client = client_of(OLD_AUTHORITY, OLD_CLIENT, tmp_path)
     assert tls.principal_of(shake_hands(tls.context, client, "broker")).name == "CN=client"
     own, theirs = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
-    assert "ssl.keystore.location: its certificate has a key of 1,024 bits and a signature with SHA-1" in own
+    assert "ssl.keystore.location: the certificate has a key of 1,024 bits and a signature with SHA-1" in own
     assert "pykbroker tls dev" in own
-    assert "ssl.truststore.location: a certificate in it has a key of 1,024 bits, so clients get in" in theirs
+    assert (
+        "ssl.truststore.location: a certificate in it has a key of 1,024 bits, so client certificates"
+        in theirs
+    )
 
 
 def test_a_store_with_the_encryption_of_old_days(tmp_path: Path) -> None:
@@ -108,7 +111,7 @@ def test_where_all_is_new_an_old_client_is_refused(tmp_path: Path) -> None:
 def test_what_java_does_not_take_either_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.machine.old_certificates.LEAST_BITS", 1025)  # none shorter can be made
     with pytest.raises(
-        ConfigError, match=r"has a key of 1,024 bits, which nobody takes any more; make another by"
+        ConfigError, match=r"has a key of 1,024 bits, which no client accepts any more; create a new one with"
     ):
         tls_of(keystore_location=written(tmp_path, OLD_BROKER))
 
@@ -121,7 +124,7 @@ def test_a_key_of_dsa_is_named(tmp_path: Path) -> None:
     signed = x509.CertificateBuilder(name, name, key.public_key(), 1, BEGINS, ENDS).sign(key, SHA256())
     secret = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (tmp_path / "dsa.pem").write_bytes(secret + signed.public_bytes(Encoding.PEM))
-    with pytest.raises(ConfigError, match=r"has a DSA key, which nobody takes any more"):
+    with pytest.raises(ConfigError, match=r"has a DSA key, which no client accepts any more"):
         tls_of(keystore_location=str(tmp_path / "dsa.pem"))
 
 

@@ -205,7 +205,7 @@ async def test_a_broker_that_starts_says_what_it_does(world: MemoryWorld) -> Non
         await trio.sleep(1)
         ready, live, metrics = [await get(network, "b0", path) for path in ("/ready", "/live", "/metrics")]
         nursery.cancel_scope.cancel()
-    assert (ready.status, ready.text) == (503, "the broker enters its cluster\n")
+    assert (ready.status, ready.text) == (503, "the broker is joining its cluster\n")
     assert (live.status, metrics.status) == (200, 503)
 
 
@@ -215,7 +215,7 @@ async def test_a_broker_that_serves_is_ready(world: MemoryWorld) -> None:
         ready = await get(world.host("client").world.network, "b0", "/ready")
         assert broker.unready() is None
     assert ready.status == 200
-    assert broker.unready() == "the broker stops"
+    assert broker.unready() == "the broker is shutting down"
 
 
 @in_world()

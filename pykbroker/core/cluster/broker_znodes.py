@@ -1,4 +1,4 @@
-"""/brokers/ids/N: how a broker is registered, in the JSON of Kafka 3.9 with some fields of ours."""
+"""The broker registration in /brokers/ids/N: Kafka 3.9's JSON with some extra fields. Kafka counterpart: BrokerIdZNode."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from pykbroker.core.cluster.stored_json import LARGEST_ZXID, Reading, mapping, n
 from pykbroker.core.cluster.znodes import broker_path
 from pykbroker.machine.files import readable
 
-FIRST_LIFE = 1  # as log/replaced_disks.py counts them: nothing was lost so far
+FIRST_LIFE = 1  # The broker has never lost a record (log/replaced_disks.py).
 SECURITY_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 
 def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
-    """Registration, version 5. Its host and port, for old clients, are those of the first PLAINTEXT endpoint."""
+    """Encode a version 5 registration. The legacy host and port are those of the first PLAINTEXT endpoint."""
     protocols = mapping((each.listener, quote(each.protocol)) for each in broker.endpoints)
     uris = ",".join(quote(_uri(each)) for each in broker.endpoints)
     plain = next((each for each in broker.endpoints if each.protocol == "PLAINTEXT"), None)
     host, port = ("null", -1) if plain is None else (quote(plain.host), plain.port)
     rack = "" if broker.rack is None else f',"rack":{quote(broker.rack)}'
-    first = f',"first_epoch":{broker.first_epoch}' if broker.first_epoch else ""  # a field of ours
-    # The same, and so are these. Earlier commits compare the logs of who is `unsure`.
+    first = f',"first_epoch":{broker.first_epoch}' if broker.first_epoch else ""  # not in Kafka
+    # These are not in Kafka either. Earlier pykbroker versions compare the logs of a broker that is `unsure`.
     life = (
         f',"life":{broker.life}' + (',"unsure":true' if broker.life > FIRST_LIFE else "")
         if broker.life
@@ -54,20 +54,20 @@ def _uri(endpoint: Endpoint) -> str:
 
 
 def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
-    """Raises: MalformedZnode."""
+    """Decode a registration, or raise MalformedZnode."""
     path = broker_path(broker_id)
     with Reading(path, data) as value:
         protocols = value.get("listener_security_protocol_map", {})
         endpoints = tuple(_endpoint(uri, protocols) for uri in value.get("endpoints", ()))
-        if not endpoints:  # version 1, before there were listeners
-            endpoints = (_reachable("PLAINTEXT", text_of(value["host"]), value["port"], "PLAINTEXT"),)
+        if not endpoints:  # Version 1 predates listeners.
+            endpoints = (_checked_endpoint("PLAINTEXT", text_of(value["host"]), value["port"], "PLAINTEXT"),)
         rack = value.get("rack")
         features = value.get("features", {})
         transaction, group, streams, share = (
             number(features.get(f"{name}.version", {}).get("max_version", 0))
             for name in ("transaction", "group", "streams", "share")
         )
-        # Znodes that were lost, or are an older copy, count anew: then this is the first of these.
+        # Zxids restart lower after the metadata was lost or restored. This registration then counts as the first.
         first = min(number(value.get("first_epoch", 0), most=LARGEST_ZXID), epoch)
         return BrokerImage(
             broker_id,
@@ -88,15 +88,15 @@ def parse_broker(broker_id: int, data: bytes | None, epoch: int) -> BrokerImage:
 def _endpoint(uri: str, protocols: Mapping[str, str]) -> Endpoint:
     listener, _, address = uri.partition("://")
     host, _, port = address.rpartition(":")
-    return _reachable(
+    return _checked_endpoint(
         listener, host.removeprefix("[").removesuffix("]"), numeral(port), protocols.get(listener, listener)
     )
 
 
-def _reachable(listener: str, host: str, port: int, protocol: str) -> Endpoint:
-    """Raises: ValueError where nobody can be reached."""
+def _checked_endpoint(listener: str, host: str, port: int, protocol: str) -> Endpoint:
+    """Return the endpoint, or raise ValueError if it is unusable."""
     if not host or not listener:
-        raise ValueError("an endpoint is LISTENER://HOST:PORT")
+        raise ValueError("an endpoint must be LISTENER://HOST:PORT")
     if protocol not in SECURITY_PROTOCOLS:
-        raise ValueError(f"{protocol!r} is no security protocol")
+        raise ValueError(f"{protocol!r} is not a security protocol")
     return Endpoint(listener, host, number(port, 1, 65535), protocol)

@@ -1,8 +1,8 @@
-"""Log directories that take no new partitions (`cordoned.log.dirs`, KIP-1066), and the brokers that have no others.
+"""Cordoned log directories, which get no new partitions (`cordoned.log.dirs`, KIP-1066).
 
-Who takes a disk or a broker out of service cordons it first: what is there goes on, and nothing new comes while it is moved
-away. A broker knows its directories, and checks the setting. The controller knows them by the broker's registration; whether
-the setting has changed since, it sees like everybody in what is set on that broker.
+An operator cordons a disk or a whole broker before decommissioning it. Existing partitions keep working while they are
+moved away. The broker validates the setting against its directories. The controller learns the directories and the
+static setting from the broker's registration, and later changes from its dynamic config.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ ALL = "*"
 
 
 def cordoned_among(log_dirs: Collection[str], names: Iterable[str]) -> frozenset[str]:
-    """names: of directories, or ALL."""
+    """Return the log directories that `names` selects, by path or with ALL."""
     named = {each if each == ALL else normpath(each) for each in names if each}
     return frozenset(each for each in log_dirs if each in named or ALL in named)
 
 
 def check_cordoned(config: BrokerConfig, log_dirs: Collection[str]) -> None:
-    """log_dirs: all of this broker. Raises: ConfigError."""
+    """Raise ConfigError unless the setting is ALL alone, or names only directories in `log_dirs`."""
     names = config.listing(SETTING)
     if ALL in names:
         if len(names) > 1:
@@ -39,12 +39,14 @@ def check_cordoned(config: BrokerConfig, log_dirs: Collection[str]) -> None:
     unknown = [each for each in names if not cordoned_among(log_dirs, [each])]
     if unknown:
         known = ", ".join(log_dirs)
-        fix = f"{unknown[0]} is no log directory of this broker; give some of {known}, or {ALL} for all"
+        fix = (
+            f"{unknown[0]} is not a log directory of this broker; choose from {known}, or give {ALL} for all"
+        )
         raise ConfigError(SETTING, ",".join(names), fix)
 
 
 def is_cordoned(image: ClusterImage, broker: BrokerImage) -> bool:
-    """Whether no directory of the broker takes new partitions."""
+    """Return whether all of the broker's log directories are cordoned."""
     changed = image.config(f"brokers/{broker.id}").get(SETTING)
     names: Sequence[str] = broker.cordoned
     if changed is not None:
@@ -57,5 +59,5 @@ def is_cordoned(image: ClusterImage, broker: BrokerImage) -> bool:
 
 
 def racks_for_new_partitions(image: ClusterImage) -> dict[int, str | None]:
-    """Of the live brokers that take some, by id."""
+    """Return the rack of each live broker that accepts new partitions, by broker ID."""
     return {each.id: each.rack for each in image.brokers.values() if not is_cordoned(image, each)}

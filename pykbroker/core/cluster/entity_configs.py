@@ -1,7 +1,7 @@
-"""What is set on entities other than topics: brokers, groups, users, client ids and addresses.
+"""The configs of entities other than topics: brokers, groups, users, client IDs and IP addresses.
 
-There may be as many as a company has users, and each of them changes alone. So they stand in parts: whoever changes one
-copies its part and shares the others, and between two images only those parts are looked through that are not the same.
+There can be one for every user in a company, and they change one at a time. So the map is split into buckets. A change
+copies one bucket and shares the rest, and comparing two images skips the shared buckets.
 """
 
 from __future__ import annotations
@@ -18,56 +18,56 @@ NOTHING: Config = MappingProxyType({})
 
 
 class EntityConfigs(Mapping[str, Config]):
-    """By their paths below /config ("brokers/0", "users/alice"). It never changes: another one takes its place."""
+    """An immutable map of configs by path below /config, such as "brokers/0" or "users/alice"."""
 
-    __slots__ = ("_count", "_parts")
+    __slots__ = ("_buckets", "_count")
 
-    def __init__(self, parts: Sequence[Mapping[str, Config]] = ({},) * PARTS) -> None:
-        self._parts = parts
-        self._count = sum(map(len, parts))
+    def __init__(self, buckets: Sequence[Mapping[str, Config]] = ({},) * PARTS) -> None:
+        self._buckets = buckets
+        self._count = sum(map(len, buckets))
 
     @classmethod
     def of(cls, configs: Iterable[tuple[str, Config]]) -> EntityConfigs:
-        parts: list[dict[str, Config]] = [{} for _ in range(PARTS)]
+        buckets: list[dict[str, Config]] = [{} for _ in range(PARTS)]
         for entity, config in configs:
-            parts[part_of(entity)][entity] = config
-        return cls(parts)
+            buckets[part_of(entity)][entity] = config
+        return cls(buckets)
 
     def with_config(self, entity: str, config: Config) -> EntityConfigs:
-        """With this as all that is set on the entity; if it is empty, the entity goes."""
-        parts, number = [*self._parts], part_of(entity)
-        part = parts[number] = {**parts[number], entity: config}
+        """Return a copy in which this is the entity's entire config. An empty config removes the entity."""
+        buckets, index = [*self._buckets], part_of(entity)
+        bucket = buckets[index] = {**buckets[index], entity: config}
         if not config:
-            del part[entity]
-        return EntityConfigs(parts)
+            del bucket[entity]
+        return EntityConfigs(buckets)
 
     def changed_since(self, before: EntityConfigs) -> dict[str, Config]:
-        """What is set now on those entities on which something else was set then."""
+        """Return the current config of each entity that differs from `before`. A removed entity has an empty one."""
         return {
             entity: new.get(entity, NOTHING)
-            for old, new in zip(before._parts, self._parts, strict=True)
+            for old, new in zip(before._buckets, self._buckets, strict=True)
             if old is not new
             for entity in {**old, **new}
             if old.get(entity) != new.get(entity)
         }
 
     def __eq__(self, other: object) -> bool:
-        # Images are compared for each broker that is told of a change.
+        # This must be fast, because the controller compares images for each broker that it updates.
         if isinstance(other, EntityConfigs):
             return not self.changed_since(other)
         return super().__eq__(other)
 
     def __getitem__(self, entity: str) -> Config:
-        return self._parts[part_of(entity)][entity]
+        return self._buckets[part_of(entity)][entity]
 
     def __iter__(self) -> Iterator[str]:
-        """In the order of their names, as people want to see them."""
-        return iter(sorted(chain.from_iterable(self._parts)))
+        """Iterate in sorted order, for display."""
+        return iter(sorted(chain.from_iterable(self._buckets)))
 
     def __len__(self) -> int:
         return self._count
 
 
 def part_of(entity: str) -> int:
-    """The same in each run, so that tests repeat exactly."""
+    """Return the entity's bucket. Unlike `hash`, this is the same in every run, which keeps tests reproducible."""
     return crc32(entity.encode()) % PARTS

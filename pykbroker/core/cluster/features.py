@@ -1,15 +1,15 @@
-"""Features: levels of the protocol that the whole cluster has agreed on, and that clients go by (KIP-584).
+"""Feature levels, which the whole cluster agrees on and clients rely on (KIP-584).
 
-    transaction.version   1 changes nothing for clients; from 2 on each end of a transaction gives its producer a new epoch,
-                          and partitions join a transaction by being written to (KIP-890). Level 0 keeps
-                          __transaction_state in the form that Kafka before 3.8 reads.
-    group.version         with 1 there are consumer groups (KIP-848)
-    streams.version       with 1 there are streams groups (KIP-1071)
-    share.version         with 1 there are share groups (KIP-932)
+    transaction.version   1 changes nothing for clients. From 2, the end of every transaction bumps the producer epoch,
+                          and producing to a partition adds it to the transaction (KIP-890). 0 keeps
+                          __transaction_state in the format that Kafka before 3.8 reads.
+    group.version         1 enables consumer groups (KIP-848).
+    streams.version       1 enables streams groups (KIP-1071).
+    share.version         1 enables share groups (KIP-932), and 2 their dead-letter queues.
 
-A level is a setting that all brokers share, so that it can be given at the start, and a Kafka that takes over the data, and
-knows no such feature with ZooKeeper, does not stumble over it. It counts as far as every broker of the cluster supports it,
-which each says in its registration.
+A level is stored as a cluster-wide setting. It can thus be given at startup, and does not disturb a ZooKeeper-based
+Kafka that takes over the data without knowing the feature. The finalized level is capped at the highest level that
+every broker supports according to its registration.
 """
 
 from __future__ import annotations
@@ -41,38 +41,38 @@ SETTINGS = {
     STREAMS_VERSION: "pykbroker.streams.version",
     SHARE_VERSION: "pykbroker.share.version",
 }
-"""They have the levels on which the cluster has agreed."""
+"""The setting that holds each feature's level."""
 UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
 
 
 class Update(NamedTuple):
-    """What UpdateFeatures asks for. kind: one of the three above."""
+    """One entry of an UpdateFeatures request. `kind` is UPGRADE, SAFE_DOWNGRADE or UNSAFE_DOWNGRADE."""
 
     feature: str
     level: int
     kind: int
 
 
-def finalized_level(feature: str, agreed: int, brokers: Iterable[BrokerImage]) -> int:
-    """What clients may rely on, of the level that was agreed on."""
+def finalized_level(feature: str, configured: int, brokers: Iterable[BrokerImage]) -> int:
+    """Return the configured level, capped at what all brokers support."""
     levels: Iterable[int] = map(attrgetter(feature.replace(".", "_")), brokers)
-    return min([agreed, *levels])
+    return min([configured, *levels])
 
 
 def check_update(update: Update, current: int) -> None:
-    """current: the feature's level now. Raises: ApiError INVALID_UPDATE_VERSION. (Kafka: FeatureControlManager)"""
+    """Raise ApiError with INVALID_UPDATE_VERSION unless the update is valid. Kafka counterpart: FeatureControlManager."""
     feature, level, kind = update
     problem = None
     if feature not in HIGHEST:
         problem = "it is not a feature of this cluster"
     elif not LOWEST <= level <= HIGHEST[feature]:
-        problem = f"levels are {LOWEST} to {HIGHEST[feature]}"
+        problem = f"the supported levels are {LOWEST} to {HIGHEST[feature]}"
     elif kind not in (UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE):
-        problem = f"there is no upgrade type {kind}"
+        problem = f"unknown upgrade type {kind}"
     elif level < current and kind == UPGRADE:
-        problem = f"it is at {current}, and a downgrade has to be called one"
+        problem = f"the current level is {current}, and a downgrade needs a downgrade type"
     elif level > current and kind != UPGRADE:
-        problem = f"it is at {current}, and an upgrade is no downgrade"
+        problem = f"the current level is {current}, and a downgrade cannot raise it"
     if problem is not None:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION,

@@ -1,11 +1,10 @@
-"""What the cluster looks like at one moment: brokers, topics, partitions, configurations.
+"""The metadata image: the cluster's brokers, topics, partitions and configs at one moment.
 
-The image is immutable and swapped whole: a request takes it once and works on one consistent state to its end, without
-a lock, however long it waits in between. A change derives a new image that shares all unchanged parts, so it costs a
-shallow copy of the dicts concerned. An unchanged topic stays the very same object from image to image: whoever builds
-something expensive from a topic may keep it under the topic's identity.
+An image is immutable and is replaced as a whole. A request takes it once and sees a consistent state without locking,
+however long it waits. A change derives a new image that shares all unchanged parts, at the cost of a shallow copy of
+the affected dicts. An unchanged topic remains the same object, so caches can use its identity as a key.
 
-These are named tuples, not frozen dataclasses: making such a class takes a sixth of the time, and every start pays for it.
+These classes are named tuples because defining one takes a sixth of the time of a frozen dataclass, at every startup.
 
 Kafka counterparts: MetadataImage, ZkMetadataCache's MetadataSnapshot.
 """
@@ -27,7 +26,7 @@ NOBODY: frozenset[int] = frozenset()
 
 
 class Endpoint(NamedTuple):
-    """Where a broker is reached on one listener. listener: the name; protocol: its security protocol."""
+    """A broker's address on one listener, with the listener's name and security protocol."""
 
     listener: str
     host: str
@@ -36,11 +35,14 @@ class Endpoint(NamedTuple):
 
 
 class BrokerImage(NamedTuple):
-    """A live broker. epoch: the czxid of its registration, another one after each restart and after each session that was
-    lost. transaction_version: the highest level of that feature that it supports. first_epoch: that of the first
-    registration of the same process; 0: this is it. life: that of its logs (log/replaced_disks.py); 0: it states none.
-    group_version, streams_version, share_version: as transaction_version. log_dirs: all that it has; cordoned:
-    `cordoned.log.dirs` as it was started with (cordoned.py).
+    """A registered broker.
+
+    Attributes:
+        epoch: The broker epoch, which is the czxid of its registration. It changes after a restart or a lost session.
+        transaction_version, group_version, streams_version, share_version: The highest supported feature levels.
+        first_epoch: The epoch of this process's first registration, or 0 if this is the first.
+        incarnation: Its log incarnation (log/replaced_disks.py), or 0 if it reports none.
+        cordoned: The value of `cordoned.log.dirs` at its startup (cordoned.py).
     """
 
     id: int
@@ -58,20 +60,25 @@ class BrokerImage(NamedTuple):
 
     @property
     def log_life(self) -> int:
-        """Apache Kafka's brokers, and those of earlier commits, do not say whether they have lost something: each start of
-        theirs counts as another life. Those are negative, so that they equal no number that is stated.
+        """The log incarnation to use in elections.
+
+        Apache Kafka and earlier pykbroker versions report none, so each of their restarts counts as a new incarnation.
+        Those numbers are negative, so they never equal a reported one.
         """
         return self.life or -self.since
 
     @property
     def since(self) -> int:
-        """From this epoch on the process has run without a break, and lost nothing of its logs."""
+        """The broker epoch since which the process has run without a restart, and so without losing records."""
         return self.first_epoch or self.epoch
 
 
 class Eligible(NamedTuple):
-    """Replicas that may lead without a loss although they are not in sync, with the lives of their logs; and the version
-    of the topic's settings for which that is true (core/controller/eligible_leaders.py).
+    """The replicas outside the ISR that can lead without losing records (core/controller/eligible_leaders.py).
+
+    Attributes:
+        incarnations: Their log incarnations, by broker ID.
+        config_version: The version of the topic's config for which they are eligible.
     """
 
     lives: Mapping[int, int]
@@ -79,16 +86,21 @@ class Eligible(NamedTuple):
 
 
 class PartitionImage(NamedTuple):
-    """One partition. leader: broker id, -1 none. partition_epoch: version of its state znode, grows with every change.
+    """One partition. The file names below are in core/controller/.
 
-    leader_recovery_state: 1 after an unclean election until the next ISR change (KIP-704). eligible: known to the
-    controller. lost: brokers that have lost their logs since anybody led, with the numbers of the last runs that had them
-    (core/controller/partitions_without_logs.py). heard: how far the logs of those go that have spoken since the znodes were
-    lost, while others are waited for (core/controller/restored_partitions.py). whole: for the members of the ISR, the lives
-    of their logs in which they have all that is committed (core/controller/leader_election.py).
+    Attributes:
+        leader: A broker ID or NO_LEADER.
+        partition_epoch: The version of the state znode, which increases with every change.
+        leader_recovery_state: 1 from an unclean election until the next ISR change (KIP-704).
+        eligible: Known only to the controller.
+        lost: The brokers that have lost their logs since the partition last had a leader, each with the last run in
+            which it had them (partitions_without_logs.py).
+        reported_ends: During metadata recovery, the log ends that were reported so far (restored_partitions.py).
+        isr_incarnations: For each ISR member, the log incarnation in which it has all committed records
+            (leader_election.py).
     """
 
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody wants here
+    index: int  # type: ignore[assignment]  # This hides tuple.index, which is not needed.
     leader: int
     leader_epoch: int
     isr: tuple[int, ...]
@@ -104,7 +116,7 @@ class PartitionImage(NamedTuple):
 
 
 class TopicImage(NamedTuple):
-    """One topic; compared by identity. topic_id: 16 bytes. partitions: position = index. config: only what is set on it."""
+    """One topic, compared by identity. `partitions` is indexed by partition, and `config` has only the overrides."""
 
     name: str
     topic_id: bytes
@@ -122,9 +134,11 @@ class TopicImage(NamedTuple):
 
 
 class DeletedTopic(NamedTuple):
-    """A topic that is no more, while brokers still have logs of it. holders: its partitions, by broker.
+    """A deleted topic whose logs still exist on some brokers.
 
-    is_replaced: another topic has its name.
+    Attributes:
+        holders: The partitions that each broker still has.
+        is_replaced: A new topic has taken its name.
     """
 
     name: str
@@ -134,12 +148,15 @@ class DeletedTopic(NamedTuple):
 
 
 class ClusterImage(NamedTuple):
-    """The cluster. topics: by name. topic_names: name by topic id.
+    """The metadata of the whole cluster, compared by identity.
 
-    configs: what is set on other entities, by their path below /config ("brokers/0", "brokers/<default>", "groups/g").
-    unified_names: for the topics whose name has '.' or '_', the name by its unified form (metric names collide).
-    unreadable: names of topics that are there, and of which nobody knows more than that: their logs stay.
-    deleted: topics whose deletion is not over (server/cluster/topic_deletion.py), by topic id; known to the controller.
+    Attributes:
+        topic_names: The topic names by topic ID.
+        configs: The configs of other entities, by path below /config ("brokers/0", "brokers/<default>", "groups/g").
+        unified_names: The topic names that contain '.' or '_', by their unified form, to detect metric name collisions.
+        unreadable: The topics that exist but whose znodes are unreadable. Their logs are kept.
+        deleted: The topics whose deletion is incomplete, by topic ID (server/cluster/topic_deletion.py). Known only to
+            the controller.
     """
 
     cluster_id: str = ""
@@ -173,14 +190,14 @@ class ClusterImage(NamedTuple):
         return image.partitions[index]
 
     def config(self, entity: str) -> Mapping[str, str]:
-        """What is set on the entity ("brokers/0", "topics/t"); empty if nothing is."""
+        """Return the config of an entity such as "brokers/0" or "topics/t". It is empty if nothing is set."""
         kind, _, name = entity.partition("/")
         if kind == "topics":
             return self.topics[name].config if name in self.topics else NOTHING
         return self.configs.get(entity, NOTHING)
 
     def colliding_topic(self, name: str) -> str | None:
-        """The existing topic whose metrics would have the same names; None if there is none (or it is that very topic)."""
+        """Return another existing topic whose metric names would collide with this name's, if there is one."""
         if not has_collision_chars(name):
             return None
         other = self.unified_names.get(unify_collision_chars(name))
@@ -190,7 +207,7 @@ class ClusterImage(NamedTuple):
         return self.with_topics((topic,))
 
     def with_topics(self, added: Iterable[TopicImage]) -> ClusterImage:
-        """With these topics, new or in place of the ones of the same names."""
+        """Return an image with these topics added, replacing any of the same names."""
         topics = dict(self.topics)
         names = dict(self.topic_names)
         unified: dict[str, str] | None = None
@@ -212,7 +229,7 @@ class ClusterImage(NamedTuple):
         )
 
     def without_topics(self, gone: Iterable[str]) -> ClusterImage:
-        """Without these topics; a name that is not there is passed over."""
+        """Return an image without these topics. Unknown names are ignored."""
         gone = frozenset(gone)
         topics = dict(self.topics)
         names = dict(self.topic_names)
@@ -230,12 +247,12 @@ class ClusterImage(NamedTuple):
         )
 
     def with_topic_config(self, name: str, config: Mapping[str, str]) -> ClusterImage:
-        """With this as the whole configuration of the topic."""
+        """Return an image in which this is the topic's entire config."""
         topics = {**self.topics, name: self.topics[name]._replace(config=config)}
         return self._replace(topics=topics)
 
     def with_config(self, entity: str, config: Mapping[str, str]) -> ClusterImage:
-        """With this as the whole configuration of the entity; an empty one is dropped, and one of no topic passed over."""
+        """Return an image in which this is the entity's entire config. A config for an unknown topic is ignored."""
         kind, _, name = entity.partition("/")
         if kind == "topics":
             return self.with_topic_config(name, config) if name in self.topics else self

@@ -1,14 +1,14 @@
-"""Which partition of a coordinator's topic, and so which broker, a group or a transactional id belongs to."""
+"""The mapping from a group or transactional ID to its coordinator's partition. Kafka counterpart: partitionFor."""
 
 from __future__ import annotations
 
 from functools import lru_cache
 
-LONGEST_REMEMBERED = 255  # characters
+LONGEST_REMEMBERED = 255
 
 
 def java_hash(text: str) -> int:
-    """Java's String.hashCode: over UTF-16 units, as a signed 32-bit number."""
+    """Return Java's String.hashCode, a signed 32-bit hash of the UTF-16 code units."""
     value = 0
     if text.isascii():
         for byte in text.encode():
@@ -21,12 +21,12 @@ def java_hash(text: str) -> int:
 
 
 def partition_of(key: str, partitions: int) -> int:
-    """Remembered, because each request asks; but for long keys, with which a client could fill the memory."""
+    """Return the key's partition. Results are cached, except for long keys, with which a client could exhaust memory."""
     return remembered(key, partitions) if len(key) <= LONGEST_REMEMBERED else computed(key, partitions)
 
 
 def computed(key: str, partitions: int) -> int:
-    """Kafka's Utils.abs drops the sign of everything but the smallest number, which becomes 0."""
+    """Compute the partition with Kafka's Utils.abs, which maps the smallest integer to 0."""
     number = java_hash(key)
     return (0 if number == -0x80000000 else abs(number)) % partitions
 

@@ -1,8 +1,9 @@
-"""The JSON of a znode, and its values: each is checked before anybody relies on it.
+"""Validating parsers and small encoders for the JSON in znodes.
 
-Anybody can write into the znodes, by hand or with a tool of another version. What is read here goes into requests to other
-brokers and into answers to clients, where a text in the place of a number would fail long after it was read. So whatever
-does not have the type and the range of its field is refused at once, and the caller says what follows from that.
+Anyone can write to the metadata store, by hand or with another version's tools. The values end up in requests and
+responses, where a wrong type would fail long after it was read. So a value of the wrong type or range is rejected
+immediately, and the caller decides what to do. The value parsers raise ValueError or TypeError, which `ZnodeJson`
+converts to MalformedZnode.
 """
 
 from __future__ import annotations
@@ -13,46 +14,44 @@ from typing import Any
 from pykbroker.errors import shortened
 
 LARGEST = 2**31 - 1
-# In an ensemble the upper half counts its leaders, so that the first one is beyond LARGEST.
+# In an ensemble, the upper half of a zxid is the leader's epoch, so even the first zxid exceeds MAX_INT32.
 LARGEST_ZXID = 2**63 - 1
-SHOWN = 200  # characters of a znode's data
-LONG = 10_000  # bytes: what is made of them takes a millisecond, and is done in a thread where it can be
+SHOWN = 200  # of a znode's data in an error message
+LONG = 10_000  # Parsing this much takes a millisecond, so callers use a worker thread where they can.
 
 
 class MalformedZnode(ValueError):
-    """What stands in a znode is not what Kafka writes there. data: None for one whose name is the trouble."""
+    """A znode's content is not in Kafka's format. `data` is None if the znode's name is the problem."""
 
     def __init__(self, path: str, data: bytes | None, reason: object) -> None:
-        held = "" if data is None else f" (it holds {shortened(repr(data[: 2 * SHOWN]), SHOWN)})"
-        super().__init__(f"{path} cannot be read: {reason}{held}")
+        excerpt = "" if data is None else f" (it holds {shortened(repr(data[: 2 * SHOWN]), SHOWN)})"
+        super().__init__(f"{path} cannot be read: {reason}{excerpt}")
         self.path = path
         self.data = data
 
 
 def parse(path: str, data: bytes | None) -> dict[str, Any]:
-    """The object that a znode holds. Raises: MalformedZnode."""
+    """Return the JSON object in a znode, or raise MalformedZnode."""
     import json
 
     try:
-        value = json.loads(data or b"", object_hook=let_others if len(data or b"") > LONG else None)
-        if data is not None and b"\\u" in data:  # half of a pair of surrogates is no text
+        value = json.loads(data or b"", object_hook=yield_gil if len(data or b"") > LONG else None)
+        if data is not None and b"\\u" in data:  # Reject unpaired surrogates.
             json.dumps(value, ensure_ascii=False).encode()
     except (ValueError, RecursionError) as error:
         raise MalformedZnode(path, data, error) from None
     if not isinstance(value, dict):
-        raise MalformedZnode(path, data, "a JSON object belongs there")
+        raise MalformedZnode(path, data, "expected a JSON object")
     return value
 
 
-def let_others(value: dict[str, Any]) -> dict[str, Any]:
-    """Other threads have their turn when a function is called, and none while the parser works without one."""
+def yield_gil(value: dict[str, Any]) -> dict[str, Any]:
+    """Return `value`. The C parser holds the GIL throughout, unless it has a Python hook like this one to call."""
     return value
 
 
 class Reading:
-    """`with Reading(path, data) as value` gives the object that a znode holds. What is missing or wrong in it is raised as
-    MalformedZnode, too.
-    """
+    """A context manager that yields a znode's JSON object, and converts errors about its fields to MalformedZnode."""
 
     __slots__ = ("_data", "_path")
 
@@ -70,28 +69,27 @@ class Reading:
 
 
 def number(value: Any, least: int = 0, most: int = LARGEST) -> int:
-    """An integer within these bounds. Raises: ValueError."""
+    """Return `value` if it is an integer within the inclusive bounds."""
     if type(value) is not int or not least <= value <= most:
-        raise ValueError(f"{value!r} is no number from {least} to {most}")
+        raise ValueError(f"{value!r} is not an integer from {least} to {most}")
     return value
 
 
 def numeral(text: str) -> int:
-    """The number that a name or key is, written as Kafka writes it. Raises: ValueError."""
+    """Parse a znode name or JSON key that is a canonical decimal number."""
     if not (text.isascii() and text.isdecimal() and len(text) <= 10 and str(int(text)) == text):
-        raise ValueError(f"{text!r} is no number")
+        raise ValueError(f"{text!r} is not a number")
     return number(int(text))
 
 
 def text_of(value: Any) -> str:
-    """Raises: ValueError."""
     if not isinstance(value, str):
-        raise ValueError(f"{value!r} is no text")
+        raise ValueError(f"{value!r} is not a string")
     return value
 
 
 def broker_ids(value: Iterable[Any]) -> tuple[int, ...]:
-    """Different brokers. Raises: ValueError, TypeError."""
+    """Parse a list of distinct broker IDs."""
     ids = tuple(map(number, value))
     if len({*ids}) != len(ids):
         raise ValueError(f"{list(ids)} names a broker twice")
@@ -99,7 +97,7 @@ def broker_ids(value: Iterable[Any]) -> tuple[int, ...]:
 
 
 def quote(text: str) -> str:
-    """A JSON string. Only what needs it is escaped; all else stands as UTF-8, as Kafka's writer does it."""
+    """Encode a JSON string. As in Kafka, non-ASCII characters are not escaped."""
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     import json
@@ -112,5 +110,5 @@ def numbers(values: Iterable[int]) -> str:
 
 
 def mapping(items: Iterable[tuple[str, str]]) -> str:
-    """A JSON object: the keys are quoted here, the values are JSON already."""
+    """Encode a JSON object from keys and already encoded values."""
     return "{" + ",".join(f"{quote(key)}:{value}" for key, value in items) + "}"

@@ -1,19 +1,19 @@
-"""What a topic may be called, and which topics are the brokers' own. Kafka counterpart: common.internals.Topic."""
+"""Topic name validation and the internal topics. Kafka counterpart: common.internals.Topic."""
 
 from __future__ import annotations
 
 OFFSETS_TOPIC = "__consumer_offsets"
 TRANSACTION_STATE_TOPIC = "__transaction_state"
 SHARE_GROUP_STATE_TOPIC = "__share_group_state"
-CLUSTER_METADATA_TOPIC = "__cluster_metadata"  # the KRaft log; never a topic that one creates
+CLUSTER_METADATA_TOPIC = "__cluster_metadata"  # the KRaft log, which cannot be created as a topic
 INTERNAL_TOPICS = frozenset({OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC})
 
-MAX_NAME_LENGTH = 249  # with "-<partition>" and a suffix it must fit the 255 bytes of a file name
+MAX_NAME_LENGTH = 249  # With "-<partition>" and a suffix, it must fit a 255-byte file name.
 LEGAL_CHARS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
 
 
 def invalid_topic_name(name: str) -> str | None:
-    """Why no topic may have that name, in Kafka's words; None if it may."""
+    """Return Kafka's error message if the name is invalid, and otherwise None."""
     if not name:
         reason = "the empty string is not allowed"
     elif name in (".", ".."):
@@ -28,7 +28,6 @@ def invalid_topic_name(name: str) -> str | None:
 
 
 def is_internal(name: str) -> bool:
-    """Whether brokers write the topic themselves; clients are told so."""
     return name in INTERNAL_TOPICS
 
 
@@ -37,5 +36,5 @@ def has_collision_chars(name: str) -> bool:
 
 
 def unify_collision_chars(name: str) -> str:
-    """The form in which two names collide: metric names write '.' as '_'."""
+    """Return the name as it appears in metric names, where '.' becomes '_'."""
     return name.replace(".", "_")

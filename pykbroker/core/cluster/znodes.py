@@ -1,11 +1,11 @@
-"""The cluster's state as it stands in ZooKeeper: paths and JSON of Kafka 3.9, so that its tools understand our tree.
+"""The paths and JSON formats of the cluster metadata. They are Kafka 3.9's, so that its tools understand them.
 
-Written is exactly what Kafka writes: compact JSON in its field order, UTF-8; read is what any Kafka version wrote, in any
-order. `null` data (None here) differs from empty data. Version numbers inside the JSON are those of the format; the znode's
-own version is the store's business.
+The encoders write what Kafka writes: compact UTF-8 JSON in the same field order. The parsers accept what any Kafka
+version wrote, and raise MalformedZnode for anything else. Null data (None) differs from empty data. A "version" in the
+JSON is the format's version, not the znode's.
 
-Formatting is done by hand, since a start on an empty directory writes a few znodes and reads none, and the json module
-costs 5 ms to import; parsing imports it at first use. Kafka counterpart: kafka.zk.ZkData.
+Encoding does not use the json module, which takes 5 ms to import: the first startup writes a few znodes and reads none.
+Parsing imports it at first use. Kafka counterpart: kafka.zk.ZkData.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ from pykbroker.uuids import format_uuid, parse_uuid
 BROKER_IDS = "/brokers/ids"
 BROKER_TOPICS = "/brokers/topics"
 BROKER_SEQUENCE = "/brokers/seqid"
-BROKER_RUNS = "/brokers/runs"  # ours
-BROKER_NOTES = "/brokers/notes"  # ours, too (log/znodes_copy.py)
+BROKER_RUNS = "/brokers/runs"  # not in Kafka
+BROKER_NOTES = "/brokers/notes"  # not in Kafka: the change counts (log/znodes_copy.py)
 CLUSTER_ID = "/cluster/id"
-COPY_BEGUN = "/pykbroker_copy_metadata"  # the names below the root that a copy has begun to make
+COPY_BEGUN = "/pykbroker_copy_metadata"  # the top-level names that an unfinished copy has created
 CONTROLLER = "/controller"
 CONTROLLER_EPOCH = "/controller_epoch"
 CONFIG = "/config"
 CONFIG_CHANGES = "/config/changes"
 CONFIG_CHANGE_PREFIX = "/config/changes/config_change_"
 DELETE_TOPICS = "/admin/delete_topics"
-DELETED_LOGS = "/admin/deleted_logs"  # ours
+DELETED_LOGS = "/admin/deleted_logs"  # not in Kafka
 PREFERRED_ELECTION = "/admin/preferred_replica_election"
 REASSIGNMENT = "/admin/reassign_partitions"
 ISR_CHANGES = "/isr_change_notification"
@@ -50,7 +50,7 @@ LOG_DIR_EVENTS = "/log_dir_event_notification"
 LOG_DIR_EVENT_PREFIX = "/log_dir_event_notification/log_dir_event_"
 PRODUCER_ID_BLOCK = "/latest_producer_id_block"
 
-# Every broker makes sure at its start that these are there. Parents stand before their children.
+# Every broker creates these at startup if they are missing. Parents precede their children.
 PERSISTENT_PATHS = (
     "/consumers",
     "/brokers",
@@ -80,11 +80,11 @@ def broker_path(broker_id: int) -> str:
 
 
 def parse_broker_id(name: str) -> int:
-    """Of a child of /brokers/ids. Raises: MalformedZnode."""
+    """Parse the name of a child of /brokers/ids."""
     try:
         return numeral(name)
     except ValueError as error:
-        raise MalformedZnode(f"{BROKER_IDS}/{name}", None, f"{error}, as the id of a broker is") from None
+        raise MalformedZnode(f"{BROKER_IDS}/{name}", None, f"invalid broker ID: {error}") from None
 
 
 def run_path(broker_id: int) -> str:
@@ -124,7 +124,7 @@ def deleted_logs_path(topic_id: bytes) -> str:
 
 
 def config_path(entity: str) -> str:
-    """entity: "topics/orders", "brokers/0", "brokers/<default>", ..., names sanitized."""
+    """Return the config path of an entity such as "topics/orders" or "brokers/<default>". Names must be sanitized."""
     return f"/config/{entity}"
 
 
@@ -134,15 +134,15 @@ _UNRESERVED = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-
 
 
 def sanitize(name: str) -> str:
-    """An entity's name as part of a path: percent-encoded as Java's URLEncoder does it, with %20 and %2A (Sanitizer)."""
+    """Percent-encode an entity name for a path. Kafka counterpart: Sanitizer (URLEncoder, but with %20 and %2A)."""
     raw = name.encode()
-    if not raw.translate(None, _UNRESERVED):  # heartbeats ask, and most names are like that
+    if not raw.translate(None, _UNRESERVED):  # A fast path, because every heartbeat calls this.
         return name
     return "".join(chr(byte) if byte in _UNRESERVED else f"%{byte:02X}" for byte in raw)
 
 
 def desanitize(text: str) -> str:
-    """The name behind a sanitized path element. Raises: ValueError."""
+    """Reverse `sanitize`, or raise ValueError."""
     head, *rest = text.split("%")
     raw = head.encode() + b"".join(bytes((int(part[:2], 16),)) + part[2:].encode() for part in rest)
     return raw.decode()
@@ -152,7 +152,7 @@ def desanitize(text: str) -> str:
 
 
 class Assignment(NamedTuple):
-    """What /brokers/topics/T says. topic_id: None where a tool before Kafka 2.8 wrote it. replicas: by partition, dense."""
+    """The content of /brokers/topics/T. `topic_id` is None if a tool from before Kafka 2.8 wrote it."""
 
     topic_id: bytes | None
     replicas: tuple[tuple[int, ...], ...]
@@ -161,7 +161,7 @@ class Assignment(NamedTuple):
     version: int
 
     def keeps(self, broker_id: int, index: int) -> bool:
-        """Is that broker to have the partition's log, and not about to give it up?"""
+        """Return whether the broker is a replica of the partition and is not being removed from it."""
         return (
             0 <= index < len(self.replicas)
             and broker_id in self.replicas[index]
@@ -170,7 +170,7 @@ class Assignment(NamedTuple):
 
 
 class UnknownAssignment(Assignment):
-    """Of a topic whose znode cannot be read: whoever has a log of it keeps it."""
+    """The assignment of a topic whose znode is unreadable. Every broker keeps its logs of the topic."""
 
     def keeps(self, broker_id: int, index: int) -> bool:
         return True
@@ -190,7 +190,6 @@ def format_topic(topic_id: bytes, partitions: Sequence[PartitionImage]) -> bytes
 
 
 def parse_topic(topic: str, data: bytes | None) -> Assignment:
-    """Raises: MalformedZnode."""
     path = topic_path(topic)
     with Reading(path, data) as value:
         by_index = _replicas(value["partitions"])
@@ -211,17 +210,17 @@ def _replicas(value: Mapping[str, Sequence[int]]) -> dict[int, tuple[int, ...]]:
     return {numeral(index): broker_ids(brokers) for index, brokers in value.items()}
 
 
-# -- /admin/deleted_logs/ID, which Kafka does not know ----------------------------------------------------------------
+# -- /admin/deleted_logs/ID (not in Kafka) ----------------------------------------------------------------------------
 
 
 def format_deleted(topic: DeletedTopic) -> bytes:
-    """Which brokers still have logs of a deleted topic whose name is used again."""
+    """Encode which brokers still have logs of a deleted topic whose name has been reused."""
     holders = mapping((str(broker), numbers(indexes)) for broker, indexes in topic.holders.items())
     return f'{{"version":1,"topic":{quote(topic.name)},"partitions_by_broker":{holders}}}'.encode()
 
 
 def parse_deleted(topic_id: str, data: bytes | None) -> DeletedTopic:
-    """topic_id: the znode's name. Raises: MalformedZnode."""
+    """Parse an entry of /admin/deleted_logs. `topic_id` is the znode's name."""
     path = f"{DELETED_LOGS}/{topic_id}"
     with Reading(path, data) as value:
         holders = {
@@ -237,17 +236,17 @@ def parse_deleted(topic_id: str, data: bytes | None) -> DeletedTopic:
 def format_state(partition: PartitionImage, controller_epoch: int) -> bytes:
     recovery = '"leader_recovery_state":1,' if partition.leader_recovery_state else ""
     eligible = ""
-    if partition.eligible is not None:  # a field of ours
+    if partition.eligible is not None:  # This field and the next three are not in Kafka.
         lives = mapping((str(each), str(life)) for each, life in partition.eligible.lives.items())
         eligible = f',"eligible_lives":{lives},"eligible_config_version":{partition.eligible.config_version}'
     lost = ""
-    if partition.lost and partition.leader == NO_LEADER:  # the same
+    if partition.lost and partition.leader == NO_LEADER:
         lost = f',"lost":{mapping((str(each), str(run)) for each, run in partition.lost.items())}'
     heard = ""
-    if partition.heard is not None and partition.leader == NO_LEADER and not partition.isr:  # the same
+    if partition.heard is not None and partition.leader == NO_LEADER and not partition.isr:
         heard = f',"witnesses":{mapping((str(each), numbers(log)) for each, log in partition.heard.items())}'
     whole = ""
-    if partition.whole and len(partition.replicas) > 1:  # the same; a single replica leads with what it has
+    if partition.whole and len(partition.replicas) > 1:  # A single replica leads with whatever it has.
         whole = f',"whole":{mapping((str(each), str(life)) for each, life in partition.whole.items())}'
     return (
         f'{{"controller_epoch":{controller_epoch},"leader":{partition.leader},"version":1,{recovery}'
@@ -258,7 +257,7 @@ def format_state(partition: PartitionImage, controller_epoch: int) -> bytes:
 def parse_state(
     topic: str, index: int, data: bytes | None, partition_epoch: int, assignment: Assignment
 ) -> PartitionImage:
-    """partition_epoch: version of the state znode. Raises: MalformedZnode."""
+    """Parse a partition state. `partition_epoch` is the version of its znode."""
     path = state_path(topic, index)
     with Reading(path, data) as value:
         return PartitionImage(
@@ -295,8 +294,9 @@ def _heard(state: Mapping[str, Any]) -> Mapping[int, tuple[int, int]] | None:
 
 
 def new_partition(index: int, replicas: Sequence[int], lives: Mapping[int, int]) -> PartitionImage:
-    """A partition without a state so far: leader is the first live replica, the ISR all live ones, epochs 0. lives: of the
-    logs of the brokers that live, by their ids.
+    """Return the initial state of a partition: the live replicas are the ISR, and the first of them leads.
+
+    `incarnations` has the log incarnation of each live broker.
     """
     isr = tuple(each for each in replicas if each in lives)
     whole = {each: lives[each] for each in isr} if len(replicas) > 1 else NOTHING
@@ -305,7 +305,7 @@ def new_partition(index: int, replicas: Sequence[int], lives: Mapping[int, int])
     )
 
 
-# -- /brokers/runs/N, ours --------------------------------------------------------------------------------------------
+# -- /brokers/runs/N (not in Kafka) -----------------------------------------------------------------------------------
 
 
 def format_run(run: int, directories: int) -> bytes:
@@ -313,71 +313,71 @@ def format_run(run: int, directories: int) -> bytes:
 
 
 def parse_run(broker_id: int, data: bytes | None) -> tuple[int, int]:
-    """The number of a broker's last run, and of the log directories that it had. Raises: MalformedZnode."""
+    """Return the number of a broker's last run, and how many log directories it had."""
     path = run_path(broker_id)
     with Reading(path, data) as value:
         return number(value["run"]), number(value["directories"])
 
 
-# -- the small ones ---------------------------------------------------------------------------------------------------
+# -- other znodes -----------------------------------------------------------------------------------------------------
 
 
 def parse_note(data: bytes | None) -> int:
-    """/brokers/notes/N: how often that broker has noted beside its logs what the znodes say."""
+    """Parse /brokers/notes/N, which counts how often the broker has written its local copy of the metadata."""
     return int(data) if data and data.isdigit() else 0
 
 
 def format_config(config: Mapping[str, str]) -> bytes:
-    """/config/<type>/<name>: all values are strings."""
+    """Encode /config/<type>/<name>, in which all values are strings."""
     entries = mapping((key, quote(value)) for key, value in config.items())
     return f'{{"version":1,"config":{entries}}}'.encode()
 
 
 def parse_config(path: str, data: bytes | None) -> dict[str, str]:
-    """None as data (an entity that only has children) is no configuration. Raises: MalformedZnode."""
+    """Parse a config znode. One without data, such as the parent of other entities, has an empty config."""
     if not data:
         return {}
     value = parse(path, data).get("config", {})
     if not isinstance(value, dict):
-        raise MalformedZnode(path, data, "config is no JSON object")
+        raise MalformedZnode(path, data, "config is not a JSON object")
     return {str(key): str(each) for key, each in value.items()}
 
 
 def format_config_change(entity: str) -> bytes:
-    """A notification under /config/changes. entity: as in `config_path`."""
+    """Encode a notification for /config/changes. `entity` is as in `config_path`."""
     return f'{{"version":2,"entity_path":{quote(entity)}}}'.encode()
 
 
 def format_log_dir_event(broker_id: int) -> bytes:
-    """A notification under /log_dir_event_notification: logs of that broker have become offline, or are online again."""
+    """Encode a notification that some of a broker's logs have gone offline or come back online."""
     return f'{{"version":1,"broker":{broker_id},"event":1}}'.encode()
 
 
 def parse_log_dir_event(path: str, data: bytes | None) -> int:
-    """The broker. Raises: MalformedZnode."""
+    """Return the broker ID in a log directory notification."""
     with Reading(path, data) as value:
         return number(value["broker"])
 
 
 def format_isr_change(partitions: Iterable[tuple[str, int]], cut_off: int | None = None) -> bytes:
-    """A notification under /isr_change_notification: the leaders of these have written their states. cut_off: a broker that
-    leads them, and asks for others to do it.
+    """Encode a notification that a leader has written these partitions' states itself.
+
+    Args:
+        isolated_leader: A broker that leads the partitions, and asks the controller to elect other leaders.
     """
     rows = ",".join(f'{{"topic":{quote(topic)},"partition":{index}}}' for topic, index in partitions)
-    by = "" if cut_off is None else f',"cut_off":{cut_off}'  # a field of ours
+    by = "" if cut_off is None else f',"cut_off":{cut_off}'  # not in Kafka
     return f'{{"version":1,"partitions":[{rows}]{by}}}'.encode()
 
 
 def parse_cut_off(path: str, data: bytes | None) -> int | None:
-    """The broker of `format_isr_change`. Raises: MalformedZnode."""
+    """Return the `isolated_leader` of an ISR change notification, if it has one."""
     with Reading(path, data) as value:
         return number(value["cut_off"]) if value.get("cut_off") is not None else None
 
 
 class PartitionOrder(NamedTuple):
-    """A partition that an old tool wants something of, or whose state its leader has written. replicas: where it is to move;
-    empty otherwise.
-    """
+    """A partition in an admin request znode or an ISR change notification. `replicas` is set only for a reassignment."""
 
     topic: str
     partition: int
@@ -385,10 +385,7 @@ class PartitionOrder(NamedTuple):
 
 
 def parse_partition_orders(path: str, data: bytes | None) -> list[PartitionOrder]:
-    """/admin/preferred_replica_election, /admin/reassign_partitions and what stands below /isr_change_notification.
-
-    Raises: MalformedZnode.
-    """
+    """Parse /admin/preferred_replica_election, /admin/reassign_partitions or a child of /isr_change_notification."""
     with Reading(path, data) as value:
         return [
             PartitionOrder(
@@ -399,7 +396,7 @@ def parse_partition_orders(path: str, data: bytes | None) -> list[PartitionOrder
 
 
 def parse_config_change(path: str, data: bytes | None) -> str:
-    """The entity that a notification names; before Kafka 0.10 it had two fields. Raises: MalformedZnode."""
+    """Return the entity in a config change notification. Before Kafka 0.10, it was split into two fields."""
     with Reading(path, data) as value:
         if value.get("version") == 1:
             return f"{value['entity_type']}/{value['entity_name']}"
@@ -411,7 +408,6 @@ def format_cluster_id(cluster_id: str) -> bytes:
 
 
 def parse_cluster_id(data: bytes | None) -> str:
-    """Raises: MalformedZnode."""
     with Reading(CLUSTER_ID, data) as value:
         return text_of(value["id"])
 
@@ -421,7 +417,7 @@ def format_controller(broker_id: int, now_ms: int) -> bytes:
 
 
 def parse_controller(data: bytes | None) -> int:
-    """The broker id of the controller. Raises: MalformedZnode."""
+    """Return the controller's broker ID."""
     with Reading(CONTROLLER, data) as value:
         return number(value["brokerid"])
 
@@ -431,8 +427,7 @@ def format_controller_epoch(epoch: int) -> bytes:
 
 
 def parse_controller_epoch(data: bytes | None) -> int:
-    """Raises: MalformedZnode."""
     try:
         return number(int(data or b""))
     except ValueError:
-        raise MalformedZnode(CONTROLLER_EPOCH, data, "a decimal number belongs there") from None
+        raise MalformedZnode(CONTROLLER_EPOCH, data, "expected a decimal number") from None

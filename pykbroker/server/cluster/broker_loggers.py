@@ -1,8 +1,7 @@
-"""The levels of the broker's loggers, as Kafka's tools see and set them (KIP-412, resource type 8).
+"""The BROKER_LOGGER config resource, through which Kafka's tools read and set log levels (KIP-412).
 
-Levels have Kafka's names. What is set lasts until the process ends. Loggers belong to the process: a program that has
-a broker in it keeps its own, so `root` is the one above all of the broker's. Kafka counterparts: Log4jController,
-RuntimeLoggerManager.
+Levels have Kafka's names, and a change lasts until the process exits. A program that embeds a broker keeps its own
+loggers, so `root` means the parent of the broker's loggers. Kafka counterparts: Log4jController, RuntimeLoggerManager.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ LEVELS = {
 
 
 def levels() -> dict[str, str]:
-    """The level in force of each logger, by name."""
+    """Return the effective level of each logger by name."""
     names = [
         name
         for name, each in logging.root.manager.loggerDict.items()
@@ -39,12 +38,12 @@ def levels() -> dict[str, str]:
     return {name: _name_of(_logger(name).getEffectiveLevel()) for name in [ROOT, *sorted(names)]}
 
 
-def alter_levels(wanted: Alteration, broker_id: int, validate_only: bool) -> None:
-    """Set or unset levels; all of them or none. Raises: INVALID_REQUEST, INVALID_CONFIG."""
-    check_changes(wanted.changes)
-    check_broker_name(wanted.name, broker_id)
+def alter_levels(alteration: Alteration, broker_id: int, validate_only: bool) -> None:
+    """Set or reset log levels, either all or none. Raise ApiError with INVALID_REQUEST or INVALID_CONFIG."""
+    check_changes(alteration.changes)
+    check_broker_name(alteration.name, broker_id)
     known = levels()
-    for change in wanted.changes:
+    for change in alteration.changes:
         if change.operation not in (Operation.SET, Operation.DELETE):
             operation = Operation(change.operation).name
             raise ApiError(
@@ -65,11 +64,11 @@ def alter_levels(wanted: Alteration, broker_id: int, validate_only: bool) -> Non
             )
     if validate_only:
         return
-    for change in wanted.changes:
+    for change in alteration.changes:
         level = LEVELS[change.value or ""] if change.operation == Operation.SET else logging.NOTSET
         _logger(change.name).setLevel(level)
         logger.warning(
-            "the log level of %s is now %s", change.name, _name_of(_logger(change.name).getEffectiveLevel())
+            "Set the log level of %s to %s", change.name, _name_of(_logger(change.name).getEffectiveLevel())
         )
 
 
@@ -78,5 +77,5 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _name_of(level: int) -> str:
-    """Kafka's name of the least level that is not below; FATAL above all."""
+    """Return Kafka's name for the lowest level that is at least `level`, or FATAL if there is none."""
     return next((name for name, number in reversed(LEVELS.items()) if number >= level), "FATAL")

@@ -1,8 +1,8 @@
-"""How a broker enters the cluster: the fixed paths, the cluster's id, its registration, the election of the controller.
+"""The writes with which a broker joins the cluster: persistent paths, cluster ID, registration and controller election.
 
-A start is as few transactions as it can be, since each is a write to disk: one for all that is missing of the fixed paths
-together with the cluster's id, and one for the registration together with the election. The registration is ephemeral: it
-stands as long as this process's session, and its czxid is the broker's epoch, another one after each start.
+Each transaction is a disk write, so startup uses only two: one for the missing persistent paths and the cluster ID, and
+one for the registration and the election. The registration is an ephemeral znode. Its czxid is the broker epoch, which
+therefore changes with every restart.
 
 Kafka counterparts: KafkaServer.startup, KafkaZkClient.registerBroker.
 """
@@ -28,24 +28,26 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-# Highest levels of these features (core/cluster/features.py).
+# The highest supported feature levels (core/cluster/features.py).
 TRANSACTION_VERSION, GROUP_VERSION, STREAMS_VERSION, SHARE_VERSION = 2, 1, 1, 2
 
 
 async def prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: str | None = None) -> str:
-    """Make the fixed paths and return the cluster's id.
+    """Create the persistent paths, and return the cluster ID.
 
-    known_id: what the log dirs say (meta.properties); None if they are new. A new cluster takes it, or wanted_id, or draws
-    one.
+    Args:
+        known_id: The ID in the log directories' meta.properties, or None if they are new.
+        configured_id: The ID from the settings. A new cluster uses `known_id`, this one or a random one, in that order.
 
-    Raises: StartError when the log dirs belong to another cluster, or a copy of the znodes is not whole.
+    Raises:
+        StartError: The IDs do not match, or the metadata is an incomplete copy.
     """
     while True:
         try:
             return await _prepare(store, known_id, clock, wanted_id)
         except ConnectionLoss:
-            continue  # nobody knows whether it was done: look again
-        except MultiError as error:  # brokers that start together do it together
+            continue  # The outcome is unknown, so read the state again.
+        except MultiError as error:  # Brokers that start together race to create the paths.
             if not isinstance(error.error, NodeExists):
                 raise
 
@@ -58,8 +60,8 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
     except NoNode:
         if await store.exists(znodes.COPY_BEGUN) is not None:
             raise StartError(
-                "the metadata is a part of a copy that was interrupted, or is under way: run `pykbroker copy-metadata`"
-                " to its end",
+                "the metadata is incomplete, because `pykbroker copy-metadata` was interrupted or is still running;"
+                " let it finish, or run it again",
                 ExitCode.TEMPFAIL,
             ) from None
         cluster_id = known_id or wanted_id or format_uuid(random_uuid(clock))
@@ -67,26 +69,26 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
             ops.append(Create("/cluster", None))
         ops.append(Create(znodes.CLUSTER_ID, znodes.format_cluster_id(cluster_id)))
         if known_id is not None:
-            # It was lost: whoever starts from now on has its logs speak, also if this start is cut short.
-            former, stat = await restore_progress.find(store)
+            # The metadata was lost. From now on every broker must report its logs, even if this startup is interrupted.
+            previous, stat = await restore_progress.find(store)
             ops += restore_progress.beginning(
-                stat, restore_progress.RestoreProgress(losses=former.losses + 1)
+                stat, restore_progress.RestoreProgress(losses=previous.losses + 1)
             )
     else:
         try:
             cluster_id = znodes.parse_cluster_id(data)
         except znodes.MalformedZnode as error:
-            if known_id is None:  # it could be that of any cluster
+            if known_id is None:  # The metadata could belong to any cluster.
                 raise
-            logger.error("%s; the log dirs belong to %s: write that there", error, known_id)
+            logger.error("%s; set the cluster ID to %s, as in the log directories", error, known_id)
             cluster_id = known_id
     if znodes.CONTROLLER_EPOCH in missing:
         ops.append(Create(znodes.CONTROLLER_EPOCH, znodes.format_controller_epoch(0)))
     if known_id is not None and known_id != cluster_id:
         raise StartError(
-            f"the log dirs belong to the cluster {known_id}, but the store holds the cluster {cluster_id}: point the broker"
-            " at the data of one cluster. If its metadata was lost, and a broker with an empty disk has begun the other"
-            ' one, see "Which loss needs a person" in docs/cluster.md',
+            f"the log directories belong to cluster {known_id}, but the metadata belongs to cluster {cluster_id}"
+            " (INCONSISTENT_CLUSTER_ID); give the broker the logs and metadata of the same cluster. If the metadata was"
+            " lost and a broker with an empty disk then created a new cluster, see docs/cluster.md",
             ExitCode.DATAERR,
         )
     if known_id is None and wanted_id not in (None, cluster_id):
@@ -102,10 +104,10 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, wanted_id: 
 
 
 async def join(store: Store, broker: BrokerImage, now_ms: int) -> tuple[BrokerImage, ControllerTerm]:
-    """Register this broker, and become the controller if there is none. It is returned with its epoch, and the levels of
-    features that this program supports.
+    """Register the broker, and make it the controller if there is none.
 
-    Raises: StartError when another process holds the registration of this id.
+    Return the registration, with its broker epoch and supported feature levels, and the current controller. Raise
+    `AlreadyRegistered` if another session has registered this broker ID.
     """
     broker_id = broker.id
     broker = broker._replace(
@@ -120,60 +122,57 @@ async def join(store: Store, broker: BrokerImage, now_ms: int) -> tuple[BrokerIm
         SetData(path, format_broker(broker, now_ms), 0),
     ]
     while True:
-        stands, leadership = await candidacy(store, broker_id, now_ms)
+        election, term = await candidacy(store, broker_id, now_ms)
         try:
-            await store.multi([*register, *stands])
+            await store.multi([*register, *election])
         except ConnectionLoss:
-            continue  # nobody knows whether it was done: the next try shows it
+            continue  # The next attempt shows whether the write succeeded.
         except MultiError as error:
             if isinstance(error.error, NoNode):
-                await store.ensure_paths(znodes.PERSISTENT_PATHS)  # somebody has deleted what is above it
+                await store.ensure_paths(znodes.PERSISTENT_PATHS)  # A parent znode was deleted.
             elif error.index < len(register):
                 with suppress(ConnectionLoss):
                     if not await withdraw(store, broker_id):
                         raise registered_already(broker_id) from None
-            continue  # or another broker has won the election in between: look again
+            continue  # Or another broker has just won the election.
         _, stat = await store.get(path)
-        return broker._replace(epoch=stat.czxid), leadership
+        return broker._replace(epoch=stat.czxid), term
 
 
 class RegisteredAlready(StartError):
-    """By another process, or by a session that has yet to end."""
+    """Another process, or a session that has not expired yet, has registered this broker ID."""
 
 
 def registered_already(broker_id: int) -> RegisteredAlready:
     return RegisteredAlready(
-        f"a broker with broker.id={broker_id} is registered already: stop the other one, or give this one another broker.id",
+        f"another broker is already registered with broker.id={broker_id}; stop it, or give this one a different broker.id",
         ExitCode.CANTCREAT,
     )
 
 
 async def wait_unregistered(store: Store, broker_id: int) -> None:
-    """Returns when no session holds the registration of this id. What somebody wrote by hand ends with none.
-
-    Raises: ZkError.
-    """
+    """Wait until no session holds this broker ID. A persistent znode, such as a hand-written one, does not count."""
     path = znodes.broker_path(broker_id)
     while True:
         changed = OneChange()
         stat = await store.exists(path, changed)
         if stat is None or not stat.ephemeral_owner:
             return
-        logger.info("%s is still there: waiting for the end of that session", path)
+        logger.info("Waiting for the session that registered %s to expire", path)
         await changed.wait()
 
 
 async def withdraw(store: Store, broker_id: int) -> bool:
-    """Take back a registration of this session: a try whose answer was lost may have come through. One that belongs to no
-    session stands for no broker, and goes as well. False: there is neither.
+    """Delete this session's registration, and return whether there was one.
 
-    Raises: ZkError.
+    An attempt whose response was lost may have created it. A persistent znode at that path represents no broker, and is
+    deleted too.
     """
     path = znodes.broker_path(broker_id)
     stat = await store.exists(path)
     if stat is None or stat.ephemeral_owner not in (0, store.session_id):
         return False
     if not stat.ephemeral_owner:
-        logger.warning("%s belongs to no session, so it stands for no broker: it is removed", path)
+        logger.warning("Deleting %s: it belongs to no session, so it represents no broker", path)
     await store.multi([Delete(each) for each in await below(store, path)])
     return True

@@ -1,7 +1,7 @@
-"""Where a broker's znodes are: in its own process, or behind `zookeeper.connect`.
+"""A broker's metadata store, which is embedded in its process or reached through `zookeeper.connect`.
 
-Both give the same `Store`. What differs is what the broker has to do for it, and stands here: keep it running, wait for it
-at the start, and come back when its session was lost.
+Both kinds provide the same `Store`. `BrokerStore` covers what differs: running the store, waiting for it at startup,
+and replacing a lost session.
 """
 
 from __future__ import annotations
@@ -32,55 +32,58 @@ if TYPE_CHECKING:
     from pykbroker.server.cluster.controller_network import ControllerNetwork
     from zk.server import Limits
 
-RESERVE_BYTES = 256 * 1024  # some hundred writes on a full disk: starts, and deletions of topics
-# Of a transaction that a client of ZooKeeper asks of a broker: others wait some 30 ms for it.
+# On a full disk this allows a few hundred more writes, for restarts and topic deletions.
+RESERVE_BYTES = 256 * 1024
+# The limit for a ZooKeeper client's transaction. One of this size blocks the broker's event loop for about 30 ms.
 MOST_OPERATIONS = 1000
-DATABASE_THREADS = 2  # a sync and a snapshot wait for nobody else's threads
+DATABASE_THREADS = 2  # A sync and a snapshot never wait for the shared worker threads.
 
 
 class BrokerStore:
-    """A store, and what a broker does for it. What is done here is enough where the store is in the broker's own process."""
+    """A metadata store and its lifecycle. The default implementations suit an embedded store."""
 
     store: Store
-    is_shared: bool  # other brokers can be in it, and one of them the controller
-    servers = ""  # zookeeper.connect; empty for a broker's own
+    is_shared: bool  # Other brokers can join, and one of them can be the controller.
+    servers = ""  # `zookeeper.connect`, or empty for an embedded store
 
     async def found_count(self) -> Count:
-        """Of the znodes, as this broker found them: a number that only rises, unless they are lost or put back from a copy.
+        """Return the change count that this broker found in the store.
 
-        Raises: ZkError.
+        It only increases, unless the metadata is lost or restored from a backup.
         """
         raise NotImplementedError
 
     async def next_count(self) -> Count:
-        """The same for now: larger than before if the znodes have changed, and not to be lost any more. Raises: ZkError."""
+        """Return a durable change count for the current metadata. It is larger than the last if the metadata has changed."""
         raise NotImplementedError
 
     async def now_ms(self) -> int | None:
-        """What the clock of its server says; None: it is this broker's. Raises: ZkError."""
+        """Return the time on the store's server, or None if the store uses this broker's clock."""
         return None
 
     async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
-        """Keeps it until it is closed, or has failed for good: then the reason. lost: called when the session was lost,
-        and with it the broker's registration, and a new one has begun.
+        """Run the store until it is closed or fails permanently, and return the failure, if any.
+
+        Args:
+            on_new_session: Called when a new session has replaced a lost one. The broker must then register again.
         """
         raise NotImplementedError
 
     async def wait_ready(self) -> None:
-        """Returns when the broker can register. Raises: StartError."""
+        """Wait until the broker can register, or raise StartError."""
 
     def bounded_silence(self) -> AbstractContextManager[None]:
-        """For what else a start asks of it. Raises: StartInterrupted when a lost connection does not come back."""
+        """Return a context for startup's requests, which raises StartInterrupted if the servers reject a reconnect."""
         return nullcontext()
 
     async def check_chroot(self, cluster_id: str) -> None:
-        """The logs are of that cluster, and there are no znodes. Raises: ZkError, StartError if it has some elsewhere."""
+        """Raise StartError if the metadata of this cluster, which appears to be lost, is under a different chroot."""
 
     def make_durable(self) -> None:
-        """From now on a write waits until it would survive the machine, as in an ensemble it always does."""
+        """Make every later write wait until it is on disk, as it always does in an ensemble."""
 
     async def hurry(self) -> None:
-        """The broker stops: until cancelled, writes do not wait for servers that cannot be reached. They fail."""
+        """Until cancelled, make writes fail instead of waiting for unreachable servers, so that shutdown can finish."""
 
     async def close(self) -> None:
         raise NotImplementedError
@@ -101,9 +104,9 @@ def open_store(
 
     Args:
         port: A port on which an embedded store also serves ZooKeeper clients.
-        first: Passed to `Database.open` for an embedded store.
+        on_open: Passed to `Database.open` for an embedded store.
         controller: The node's controller network, already bound, if the settings describe a quorum.
-        noted: What the log directories have recorded about the metadata that the broker used last.
+        local_count: The change count in the log directories' copy of the metadata.
         cluster_id: The cluster ID according to the log directories or the settings.
     """
     servers = config.text("zookeeper.connect")
@@ -113,7 +116,7 @@ def open_store(
             database = open_database(directory, world, "background", first)
             try:
                 is_shared = port is not None or (controller is not None and bool(controller.listeners))
-                end_former_sessions(database, broker_id, is_alone=not is_shared)
+                close_stale_sessions(database, broker_id, is_alone=not is_shared)
                 return OwnStore(database, world, is_shared, port, controller)
             except BaseException:
                 database.storage.close()
@@ -161,9 +164,9 @@ def check_configured_cluster_id(config: BrokerConfig, stored_id: str | None, dir
 
 
 def open_database(
-    directory: str, world: World, sync: Sync, first: Callable[[Database], None] | None = None, **more: Any
+    directory: str, world: World, sync: Sync, first: Callable[[Database], None] | None = None, **options: Any
 ) -> Database:
-    """more: further arguments of `Database.open`. Raises: as it does."""
+    """Call `Database.open` with a broker's clock, disk and threads."""
     run_blocking = partial(world.threads.run, limiter=trio.CapacityLimiter(DATABASE_THREADS))
     return Database.open(
         directory,
@@ -173,18 +176,20 @@ def open_database(
         run_blocking=run_blocking,
         reserve_bytes=RESERVE_BYTES,
         first=first,
-        **more,
+        **options,
     )
 
 
-def end_former_sessions(database: Database, broker_id: int, *, is_alone: bool) -> None:
-    """Files that were copied from a server have the sessions of brokers that were killed, and each start would count their
-    time anew. Nobody can come back to them where no port is served, and else this broker does not. Raises: StorageError.
+def close_stale_sessions(database: Database, broker_id: int, *, is_alone: bool) -> None:
+    """Close leftover sessions that no client can resume.
+
+    Files that were copied from a ZooKeeper server contain the sessions of killed brokers, and their timeouts would
+    restart with every startup. If the store serves no port, all sessions are closed, and otherwise only this broker's.
     """
     registration = database.tree.nodes.get(znodes.broker_path(broker_id))
-    own = None if registration is None else registration.ephemeral_owner
+    own_session = None if registration is None else registration.ephemeral_owner
     for session_id in tuple(database.sessions.ids()):
-        if is_alone or session_id == own:
+        if is_alone or session_id == own_session:
             database.submit(CloseSession(), session_id)
 
 
@@ -219,9 +224,7 @@ async def serve_many(
     limits: Limits | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> None:
-    """As `serve_znodes`, for a process of this machine that does nothing else: a poller and a thread of their own make a
-    request cost half as much.
-    """
+    """Serve ZooKeeper clients in a dedicated process. Its own poller and worker thread halve the cost of a request."""
     from pykbroker.machine.threads import Worker
     from zk.server import Server
 
@@ -244,26 +247,26 @@ async def serve_many(
 
 @contextmanager
 def opening(directory: str) -> Iterator[None]:
-    """Whatever keeps a store from being opened, as a StartError with the fix."""
+    """Convert any failure to open the store into a StartError that gives the fix."""
     try:
         yield
     except DirectoryInUse as error:
         raise StartError(str(error), ExitCode.TEMPFAIL) from error
     except CorruptStore as error:
-        fix = "For a broker's own znodes, `pykbroker recover --data-dir DIR` makes the topics anew from their logs"
+        fix = "For a broker's embedded metadata, `pykbroker recover --data-dir DIR` rebuilds the topics from their logs"
         raise StartError(f"{error}. {fix}", ExitCode.DATAERR) from error
     except StoreOpenError as error:
         raise StartError(str(error), ExitCode.DATAERR) from error
     except OSError as error:
         raise StartError(
-            f"{error.filename or directory}: the store cannot be opened: {error.strerror or error}; mend that or give"
-            " another --data-dir",
+            f"{error.filename or directory}: cannot open the metadata store: {error.strerror or error}; fix that, or"
+            " use another --data-dir",
             ExitCode.CANTCREAT,
         ) from error
 
 
 class OwnStore(BrokerStore):
-    """In this process. Its session lasts as long as the broker, and its former one was ended by the opening."""
+    """A store in the broker's process. Its session lasts as long as the broker, and opening it closes the previous one."""
 
     def __init__(
         self,
@@ -277,11 +280,12 @@ class OwnStore(BrokerStore):
         self.store: Store = database.connect()
         self._world, self._port, self._controller = world, port, controller
         self.is_shared = is_shared
-        self._is_counted = False  # by this process, which goes on with what it has found
+        # Once this process has taken a count, later comparisons use the current zxid.
+        self._is_counted = False
 
     async def found_count(self) -> Count:
-        found = self.database.durable_zxid if self._is_counted else self.database.found_zxid
-        return Count(found, TRANSACTIONS)
+        zxid = self.database.durable_zxid if self._is_counted else self.database.found_zxid
+        return Count(zxid, TRANSACTIONS)
 
     async def next_count(self) -> Count:
         self._is_counted = True

@@ -1,20 +1,22 @@
-"""The order in which a change of the cluster becomes true, and what guards it.
+"""The write path for all metadata changes.
 
-    decide on the current image -> transactions in the store -> the next image -> the replicas open and close their logs,
-    everyone who subscribed is told -> the answer
+    decide on the current image -> write transactions to the store -> publish the next image, on which the replicas open
+    and close their logs and subscribers are notified -> respond
 
-One change at a time holds the lock, so what was decided on is what is written on. Every transaction of a controller checks
-the version of /controller_epoch: one that was deposed without noticing changes nothing. Settings alone are written by every
-broker. A change larger than one transaction is cut only where a start in between would find what is missing and complete it
-(server/cluster/image_loading.py).
+Invariants:
 
-What clients ask for waits in a line of its own before that lock. So an election waits for one such change, and not for all
-that clients have sent, and have perhaps given up long ago.
+1. One change at a time holds the lock, so a decision is written against the state that it was based on.
+2. Every transaction of a controller checks the version of /controller_epoch, so a deposed controller changes nothing.
+   Only configs may be written by any broker.
+3. A change that needs several transactions is split only where the next controller can detect and complete it
+   (image_loading.py).
+4. After a failed write the image may be older than the store, but never newer. The writer reloads it immediately or
+   after reconnecting, and again before each change until a reload succeeds.
 
-A failed write leaves the image behind the store at most, never before it. What of it came to stand in the store is looked up
-at once, or when the connection is back, and before every change until that has succeeded.
+Client requests queue on a second lock before the main one. A leader election therefore waits for at most one of them,
+and not for a backlog that the clients may have abandoned long ago.
 
-How topics are deleted stands in topic_deletion.py.
+topic_deletion.py describes how topics are deleted. Kafka counterparts: ControllerEventManager, KafkaZkClient.
 """
 
 from __future__ import annotations
@@ -47,18 +49,20 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-# A transaction of this many writes takes the embedded store some 10 ms, in which nothing else is done.
+# A transaction of this size blocks the event loop for about 10 ms with an embedded store.
 MAX_STEPS = 500
-WRITES_IN_FLIGHT = 8  # of that size, at most
+WRITES_IN_FLIGHT = 8  # transactions
 
 
 class ClusterWriter:
-    """Writes to the store what the controller decided, and makes it the image.
+    """Writes the controller's decisions to the metadata store, and publishes them as the next image.
 
-    intact: this broker's id, unless its last run was killed: then what it leads gets a new leader epoch. epoch_version: of
-    /controller_epoch, since this broker leads; -1: it does not. is_behind: the store may know more than the image, and the
-    next change looks there first. elect: gives the image that was loaded with leaders in place of the dead; it is told whose
-    processes have died (server/controller/leaders.py).
+    Attributes:
+        intact: This broker's ID, or None if its last run was killed. In that case its partitions get new leader epochs.
+        epoch_version: The version of /controller_epoch at this broker's election, or -1 if it is not the controller.
+        is_stale: The store may be ahead of the image, so the next change reloads first.
+        elect: Replaces the dead leaders in a loaded image. It also gets each partition's ISR members that have
+            restarted (server/controller/leaders.py).
     """
 
     elect: Callable[[ClusterImage, Mapping[TopicPartition, Collection[int]]], Awaitable[ClusterImage]]
@@ -81,20 +85,19 @@ class ClusterWriter:
         self._clock = clock
         self.intact: int | None = None
         self._lock = trio.Lock()
-        self._clients_line = trio.Lock()
+        self._client_queue = trio.Lock()
         self.epoch_version = -1
-        self._session = 0  # with the store, in which the cluster was loaded
+        self._session = 0  # the store session in which the metadata was loaded
         self.is_behind = False
-        self._lost_answer = trio.Event()
+        self._response_lost = trio.Event()
         self.deletions = TopicDeletions(self, logs)
 
     async def start(self, image: ClusterImage, epoch_version: int) -> None:
-        """Load the cluster and make it the image.
+        """Load the metadata and publish it.
 
-        image: knows cluster id and controller. epoch_version: -1 if another broker is the controller; nothing is set
-        right then, and no change is accepted.
-
-        Raises: ZkError.
+        Args:
+            image: Provides the cluster ID and the controller.
+            epoch_version: -1 if another broker is the controller. The writer then repairs nothing and rejects changes.
         """
         async with self._lock:
             self.epoch_version, self._session = epoch_version, self.store.session_id
@@ -102,10 +105,10 @@ class ClusterWriter:
                 try:
                     return await self._load(image, starting=True)
                 except ConnectionLoss:
-                    continue  # nobody knows what was written: look again
+                    continue  # It is unknown what was written, so read again.
 
     async def resign(self, controller_id: int) -> None:
-        """Another broker is the controller: no change is accepted any more."""
+        """Stop accepting changes, because another broker is the controller."""
         async with self._lock:
             self.epoch_version = -1
             image = self._metadata.image
@@ -115,7 +118,7 @@ class ClusterWriter:
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[ClusterImage]:
-        """Nobody else changes the image meanwhile; gives it. For what is heard, not decided, here."""
+        """Lock and yield the image, in order to apply a change that another broker has decided."""
         async with self._lock:
             yield self._metadata.image
 
@@ -125,187 +128,204 @@ class ClusterWriter:
 
     @property
     def _has_lost_session(self) -> bool:
-        """Then the znodes may be older ones, and are not to be believed until this broker has registered again."""
+        """Whether the session has changed. The store may then be outdated, and is not trusted until the broker
+        re-registers.
+        """
         return self.store.session_id != self._session
 
     def living(self, image: ClusterImage) -> LivingBrokers:
-        """Of those that the image knows."""
+        """Return a check of which brokers in the image are really alive."""
         return LivingBrokers(image, self._connect)
 
     def hear(self, image: ClusterImage) -> None:
-        """Make this the image, which others have written. Only within `hold`."""
+        """Publish an image whose changes are already in the store. The caller must hold the lock."""
         self._metadata.swap(image)
 
     @asynccontextmanager
     async def change(self, anywhere: bool = False) -> AsyncIterator[ClusterImage]:
-        """Hold the lock; gives the image to decide on. anywhere: for what every broker may change, which are settings.
+        """Lock and yield the image on which to decide a change.
 
-        Raises: NOT_CONTROLLER, KAFKA_STORAGE_ERROR.
+        Args:
+            any_broker: Allow the change on a broker that is not the controller. This is for configs.
+
+        Raises:
+            ApiError: NOT_CONTROLLER or KAFKA_STORAGE_ERROR.
         """
         async with self._lock:
             if (self.epoch_version < 0 or self._has_lost_session) and not anywhere:
                 raise ApiError(
                     ErrorCode.NOT_CONTROLLER,
-                    "This broker is not the controller; send the request to the one that Metadata names.",
+                    "This broker is not the controller; send the request to the controller in the Metadata response.",
                 )
             try:
                 if self.is_behind and not self._has_lost_session:
                     await self._load(self._metadata.image)
                 yield self._metadata.image
-            except ZkError as error:  # also what was looked up for the decision
-                raise _told(error) from error
+            except ZkError as error:  # This includes the caller's reads.
+                raise _to_api_error(error) from error
 
     @asynccontextmanager
     async def change_for_client(self, anywhere: bool = False) -> AsyncIterator[ClusterImage]:
-        """As `change`, behind other clients."""
-        async with self._clients_line, self.change(anywhere) as image:
+        """Like `change`, but wait for earlier client requests first."""
+        async with self._client_queue, self.change(anywhere) as image:
             yield image
 
     async def commit_settings(self, steps: Sequence[Step], image: ClusterImage) -> None:
-        """As `commit`, for one transaction that every broker may write. Where it fails the cluster is not loaded anew: it
-        stands whole or not at all, and its notification tells of it.
+        """Like `commit`, for a single config transaction, which any broker may write. Raise ZkError if it fails.
 
-        Raises: ZkError.
+        A failure needs no reload: the transaction is atomic, and if it was applied, its notification updates the image.
         """
         with trio.CancelScope(shield=True):
             await self.write([steps])
             self._metadata.swap(image)
 
     async def commit(self, groups: Sequence[Sequence[Step]], image: ClusterImage) -> None:
-        """Write the steps, and then make this the image. Only within `change`.
+        """Write the steps and then publish the image. Call this only within `change`.
 
-        groups: steps that belong together; a group stands in one transaction if it fits into one.
+        Args:
+            groups: Steps that belong together. A group is split only if it does not fit into one transaction.
 
-        Raises: NOT_CONTROLLER when the store holds something else than the image said, KAFKA_STORAGE_ERROR.
+        Raises:
+            ApiError: NOT_CONTROLLER if the store differs from the image, or KAFKA_STORAGE_ERROR.
         """
-        # A client that goes away in between must not part image and store.
+        # A client that disconnects must not leave the image and the store inconsistent.
         with trio.CancelScope(shield=True):
             await self.write_or_tell(groups)
             self._metadata.swap(image)
 
     async def write_or_tell(self, groups: Sequence[Sequence[Step]]) -> None:
-        """Raises: ApiError, and the image says what came to stand in the store, if that can be known."""
+        """Write the steps. On failure, reload the image if that is possible, and raise ApiError."""
         try:
             await self.write(groups)
         except ZkError as error:
-            if self.epoch_version < 0:  # whoever is the controller tells what there is
-                raise _told(error) from error
+            if self.epoch_version < 0:  # The controller sends this broker the current state.
+                raise _to_api_error(error) from error
             self.is_behind = True
             if isinstance(error, ConnectionLoss):
-                self._lost_answer.set()
-            elif not isinstance(error, SessionExpired):  # there is somebody to ask
-                with suppress(ZkError):  # the next change tries again
+                self._response_lost.set()
+            elif not isinstance(error, SessionExpired):  # The store is reachable.
+                with suppress(ZkError):  # The next change tries again.
                     await self._load(self._metadata.image)
-            raise _told(error) from error
+            raise _to_api_error(error) from error
 
     async def look_after_lost_answers(self) -> None:
-        """Until cancelled. Such a write may have elected a leader, and the next change may be minutes away."""
+        """Reload the image after each write whose response was lost, until cancelled.
+
+        Such a write may have elected a leader, and the next change could be minutes away.
+        """
         while True:
-            await self._lost_answer.wait()
-            self._lost_answer = trio.Event()
+            await self._response_lost.wait()
+            self._response_lost = trio.Event()
             try:
                 async with self.change():
                     pass
             except ApiError as error:
                 if isinstance(error.__cause__, ConnectionLoss):
-                    await trio.sleep(0.1)  # a store may fail at once, again and again
-                    self._lost_answer.set()
+                    await trio.sleep(0.1)  # Do not spin if the store keeps failing immediately.
+                    self._response_lost.set()
 
     async def write(self, groups: Sequence[Sequence[Step]]) -> None:
-        leads = self.epoch_version >= 0
-        guard = [Check(znodes.CONTROLLER_EPOCH, self.epoch_version)] if leads else []
-        # They come to stand in this order, as the requests of one session do. Where one is refused a later one may be done
-        # already: that is as if the first had been left unfinished, and the next look at the store sees it.
-        together = [[*guard, *steps] for steps in transactions(groups)]
-        in_line = trio.Lock()
+        is_controller = self.epoch_version >= 0
+        guard = [Check(znodes.CONTROLLER_EPOCH, self.epoch_version)] if is_controller else []
+        # The store applies a session's requests in order. If it rejects one, it may still apply a later one. The result
+        # is the same as an interrupted change, which the next reload detects.
+        batch = [[*guard, *steps] for steps in transactions(groups)]
+        turn = trio.Lock()
 
         async def write_one(steps: list[Step]) -> None:
-            async with in_line:  # one in each round of the loop: a store in this process takes 20 ms for it
+            async with turn:  # Start one per loop iteration, since an embedded store blocks the loop.
                 pass
             try:
                 await self.store.multi(steps)
             except MultiError as error:
                 if not isinstance(error.error, NoNode):
                     raise
-                # Somebody may have deleted what is above all topics or settings, which no other broker makes anew.
+                # A parent such as /brokers/topics may have been deleted, and no other broker recreates it.
                 await self.store.ensure_paths(znodes.PERSISTENT_PATHS)
                 await self.store.multi(steps)
 
-        await each_of(together, write_one, WRITES_IN_FLIGHT)
+        await each_of(batch, write_one, WRITES_IN_FLIGHT)
 
     async def _load(self, image: ClusterImage, *, starting: bool = False) -> None:
-        """Make what stands in the store the image. starting: this broker, or its time as the controller. Raises: ZkError."""
+        """Load the image from the store. `starting` is true at startup and at the start of a controller term."""
         known = self._metadata.image
-        leads = self.epoch_version >= 0
+        is_controller = self.epoch_version >= 0
         image = image._replace(brokers=await self._registrations.read(known.brokers))
-        # At once: they know each other by their registrations.
+        # Publish the brokers first, because they identify each other by their registrations.
         if known.brokers and image.brokers != known.brokers:
             self._metadata.swap(known._replace(brokers=image.brokers))
-        reader = TopicsReader(self.store, self._unreadable, known, is_current=leads and not starting)
+        reader = TopicsReader(self.store, self._unreadable, known, is_current=is_controller and not starting)
         loaded = await image_loading.load(
             self.store, image, reader, self._unreadable, lambda: random_uuid(self._clock), self.intact
         )
-        if leads:
+        if is_controller:
             elected = await self.elect(loaded.image, loaded.restarted)
             repairs = await loaded.all_repairs(self.store)
             for name, partitions in changes(loaded.image, elected).items():
                 repairs += [state_write(name, each, image.controller_epoch) for each in partitions]
             loaded.image = elected
-        if leads and not starting:
-            # They were not deleted in earnest: lost_topics.py writes them anew.
-            loaded.image = loaded.image.with_topics(undeleted(self._metadata.image, loaded))
+        if is_controller and not starting:
+            # These topics were not deleted properly, so lost_topics.py writes them again.
+            loaded.image = loaded.image.with_topics(vanished_topics(self._metadata.image, loaded))
         gone = self._metadata.image.topics.keys() - loaded.image.topics.keys()
-        if gone:  # at once, whether or not the rest can be written: nobody is to write to them
+        if gone:  # Stop writes to these topics now, even if the repairs fail.
             self._metadata.swap(self._metadata.image.without_topics(gone))
-        if leads and repairs:
-            logger.info("set right %d znodes: what was left unfinished, or led by who died", len(repairs))
+        if is_controller and repairs:
+            logger.info(
+                "Updating %d metadata entries to complete interrupted changes and replace dead leaders",
+                len(repairs),
+            )
             await self.write([repairs])
         self.is_behind = False
         self._metadata.swap(loaded.image)
-        if leads:
-            self.deletions.remains = frozenset()  # a removal whose answer was lost may have been done
+        if is_controller:
+            self.deletions.remains = frozenset()  # A removal whose response was lost may have succeeded.
             await self.deletions.end(loaded.doomed)
 
 
-def undeleted(known: ClusterImage, loaded: image_loading.LoadedImage) -> list[TopicImage]:
-    """Topics whose znodes are gone, though nobody has marked them for deletion."""
-    found = loaded.image
-    marked = {*loaded.doomed, *found.unreadable, *(each.name for each in found.deleted.values())}
-    return [known.topics[name] for name in known.topics.keys() - found.topics.keys() - marked]
+def vanished_topics(known: ClusterImage, loaded: image_loading.LoadedImage) -> list[TopicImage]:
+    """Return the known topics whose znodes have disappeared without being marked for deletion."""
+    loaded_image = loaded.image
+    marked = {
+        *loaded.doomed,
+        *loaded_image.unreadable,
+        *(each.name for each in loaded_image.deleted.values()),
+    }
+    return [known.topics[name] for name in known.topics.keys() - loaded_image.topics.keys() - marked]
 
 
 def transactions(groups: Sequence[Sequence[Step]], most: int = MAX_STEPS) -> Iterator[list[Step]]:
-    """The steps in as few transactions as they fit into; a group is cut only if it is longer than one."""
-    together: list[Step] = []
+    """Pack the steps into as few transactions as possible. A group is split only if it exceeds one transaction."""
+    batch: list[Step] = []
     size = 0
     for group in groups:
-        own = sum(map(bytes_of, group))
-        if together and (len(together) + len(group) > most or size + own > MAX_MULTI_BYTES):
-            yield together
-            together, size = [], 0
+        group_size = sum(map(bytes_of, group))
+        if batch and (len(batch) + len(group) > most or size + group_size > MAX_MULTI_BYTES):
+            yield batch
+            batch, size = [], 0
         for step in group:
-            more = bytes_of(step)
-            if together and (len(together) == most or size + more > MAX_MULTI_BYTES):
-                yield together
-                together, size = [], 0
-            together.append(step)
-            size += more
-        if len(group) > most or own > MAX_MULTI_BYTES:
-            yield together
-            together, size = [], 0
-    if together:
-        yield together
+            step_size = bytes_of(step)
+            if batch and (len(batch) == most or size + step_size > MAX_MULTI_BYTES):
+                yield batch
+                batch, size = [], 0
+            batch.append(step)
+            size += step_size
+        if len(group) > most or group_size > MAX_MULTI_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
 
 
-def _told(error: ZkError) -> ApiError:
-    """What a client is told of a failure of the store."""
+def _to_api_error(error: ZkError) -> ApiError:
+    """Convert a failure of the store into the error for the client."""
     if isinstance(error, StorageError):
         return ApiError(
             ErrorCode.KAFKA_STORAGE_ERROR,
-            f"The store could not write the change: {error}. Give its disk room and try again.",
+            f"The metadata store could not write the change: {error}. Free some disk space and try again.",
         )
-    logger.warning("the store refused a change: %s", error)
+    logger.warning("The metadata store rejected a change: %s", error)
     return ApiError(
         ErrorCode.NOT_CONTROLLER,
-        f"The store holds something else than this broker knew ({error}); try again.",
+        f"The metadata store differs from this broker's view ({error}); try again.",
     )

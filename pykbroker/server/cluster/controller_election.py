@@ -1,9 +1,8 @@
-"""Who controls the cluster: /controller says it, and /controller_epoch how many there have been.
+"""Controller election: /controller names the controller, and /controller_epoch counts the elections.
 
-/controller is ephemeral, so it stands as long as the session of the broker that won the election. What it says may have been
-overwritten: then the session behind it says whose it is. One that belongs to no session stands for nobody, and the next
-election takes its place. The epoch never goes back, whatever somebody wrote there: brokers refuse the orders of a former
-controller.
+/controller is ephemeral, so it lasts as long as the winner's session. If its content is unreadable, the owning session
+identifies the broker. A /controller without a session names no broker, and the next election replaces it. The epoch
+never decreases, whatever was written to its znode, because brokers reject requests with an older controller epoch.
 
 Kafka counterpart: KafkaZkClient.registerControllerAndIncrementControllerEpoch.
 """
@@ -29,7 +28,7 @@ MISSING = -1
 
 
 class ControllerTerm(NamedTuple):
-    """Who controls the cluster. epoch: that of the controller. version: of /controller_epoch, what its writes check."""
+    """A controller, its epoch, and the version of /controller_epoch that its writes check."""
 
     controller_id: int
     epoch: int
@@ -37,7 +36,7 @@ class ControllerTerm(NamedTuple):
 
 
 class ControllerZnode(NamedTuple):
-    """What /controller says. controller_id: NO_CONTROLLER if it stands for nobody. is_odd: it cannot be read."""
+    """The content of /controller. `controller_id` is NO_CONTROLLER if it names no broker."""
 
     controller_id: int
     version: int
@@ -45,21 +44,21 @@ class ControllerZnode(NamedTuple):
 
 
 async def controller(store: Store, watch: Callable[[WatchEvent], object] | None = None) -> ControllerZnode:
-    """Raises: NoNode when there is none; ZkError."""
+    """Read /controller. Raise NoNode if it does not exist."""
     data, stat = await store.get(znodes.CONTROLLER, watch)
     if not stat.ephemeral_owner:
-        logger.error("%s belongs to no session, so it stands for no controller", znodes.CONTROLLER)
+        logger.error("Ignoring %s: it belongs to no session, so it names no controller", znodes.CONTROLLER)
         return ControllerZnode(NO_CONTROLLER, stat.version)
     try:
         return ControllerZnode(znodes.parse_controller(data), stat.version)
     except znodes.MalformedZnode as error:
         broker_id = await _broker_of(store, stat.ephemeral_owner)
-        logger.error("%s; by its session it is that of broker %d", error, broker_id)
+        logger.error("%s; its session belongs to broker %d", error, broker_id)
         return ControllerZnode(broker_id, stat.version, is_odd=True)
 
 
 async def _broker_of(store: Store, session_id: int) -> int:
-    """NO_CONTROLLER if none is registered in that session."""
+    """Return the broker that is registered in this session, or NO_CONTROLLER."""
     for name in (await store.children(znodes.BROKER_IDS))[0]:
         stat = await store.exists(f"{znodes.BROKER_IDS}/{name}")
         if stat is not None and stat.ephemeral_owner == session_id:
@@ -71,37 +70,40 @@ async def _broker_of(store: Store, session_id: int) -> int:
 
 
 async def stand(store: Store, broker_id: int, now_ms: int, least_epoch: int = 0) -> ControllerTerm | None:
-    """Stand for election if there is no controller; None if another broker is it. least_epoch: as `candidacy`.
-
-    Raises: ZkError.
-    """
-    steps, leadership = await candidacy(store, broker_id, now_ms, least_epoch)
+    """Try to become the controller. Return the term, or None if another broker is the controller."""
+    steps, term = await candidacy(store, broker_id, now_ms, least_epoch)
     if steps:
         try:
             await store.multi(steps)
         except MultiError:
             return None
-    return leadership if leadership.controller_id == broker_id else None
+    return term if term.controller_id == broker_id else None
 
 
 async def candidacy(
     store: Store, broker_id: int, now_ms: int, least_epoch: int = 0
 ) -> tuple[list[Step], ControllerTerm]:
-    """The writes that make this broker the controller, none if there is one; and who it is then.
+    """Return the writes that elect this broker, and the resulting term. If there is a controller, there are no writes.
 
-    least_epoch: that this broker has heard of. Raises: ZkError.
+    Args:
+        min_epoch: The highest controller epoch that this broker has seen.
     """
     steps: list[Step] = []
-    standing = await _standing(store)
-    epoch, version = await _epoch(store, least_epoch)  # behind it: a controller writes its epoch with itself
-    if standing is not None and standing.controller_id == broker_id and await _standing(store) != standing:
-        # Somebody has deleted it in between, and that epoch may be the next controller's.
+    current = await _read_if_present(store)
+    # Read the epoch second, because a controller writes it together with /controller.
+    epoch, version = await _epoch(store, least_epoch)
+    if (
+        current is not None
+        and current.controller_id == broker_id
+        and await _read_if_present(store) != current
+    ):
+        # /controller was deleted in between, so the epoch may be the next controller's.
         return await candidacy(store, broker_id, now_ms, least_epoch)
-    if standing is not None:
-        if standing.controller_id != NO_CONTROLLER:
-            return [], ControllerTerm(standing.controller_id, epoch, version)
-        *inside, _ = await below(store, znodes.CONTROLLER)
-        steps += [*map(Delete, inside), Delete(znodes.CONTROLLER, standing.version)]
+    if current is not None:
+        if current.controller_id != NO_CONTROLLER:
+            return [], ControllerTerm(current.controller_id, epoch, version)
+        *descendants, _ = await below(store, znodes.CONTROLLER)
+        steps += [*map(Delete, descendants), Delete(znodes.CONTROLLER, current.version)]
     steps.append(Create(znodes.CONTROLLER, znodes.format_controller(broker_id, now_ms), ephemeral=True))
     data = znodes.format_controller_epoch(epoch + 1)
     if version == MISSING:
@@ -111,14 +113,14 @@ async def candidacy(
     return steps, ControllerTerm(broker_id, epoch + 1, version + 1)
 
 
-async def _standing(store: Store) -> ControllerZnode | None:
+async def _read_if_present(store: Store) -> ControllerZnode | None:
     with suppress(NoNode):
         return await controller(store)
     return None
 
 
 async def _epoch(store: Store, least: int) -> tuple[int, int]:
-    """The last controller's epoch, and the version of the znode that says it, or MISSING."""
+    """Return the last controller epoch, and its znode's version or MISSING."""
     try:
         data, stat = await store.get(znodes.CONTROLLER_EPOCH)
     except NoNode:
@@ -126,10 +128,10 @@ async def _epoch(store: Store, least: int) -> tuple[int, int]:
     try:
         return max(least, znodes.parse_controller_epoch(data)), stat.version
     except znodes.MalformedZnode as error:
-        logger.error("%s; the next controller writes it anew", error)
-        return max(least, stat.version + 1), stat.version  # each election has written it once
+        logger.error("%s; the next controller will rewrite it", error)
+        return max(least, stat.version + 1), stat.version  # Each election has written it once.
 
 
 async def epoch_of_controller(store: Store, least: int) -> int:
-    """Of the broker that is the controller now. least: that this broker has heard of. Raises: ZkError."""
+    """Return the current controller epoch, which is at least `min_epoch`."""
     return (await _epoch(store, least))[0]

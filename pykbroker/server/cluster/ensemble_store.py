@@ -1,12 +1,15 @@
-"""The broker's znodes in a ZooKeeper ensemble, or behind `pykbroker zookeeper`: a `BrokerStore` over zk/client.py.
+"""A `BrokerStore` that is reached over the network: a ZooKeeper ensemble, `pykbroker zookeeper`, or the quorum's
+voters.
 
-A broker that was killed finds its former registration until that session has expired. So each notes its session beside its
-data, and the next one ends the former one's, which makes others lead at once; where it cannot, it waits. One whose session
-expired, because it was silent for too long, gets a new session and registers again by itself.
+After a kill, a broker's old registration stays until its session expires. So each broker saves its session next to its
+data, and the next run closes that session, which moves its leaderships immediately. If it cannot, it waits for the
+expiry. A running broker whose session expires gets a new one and registers again.
 
-Servers take no client that has seen more than they know: another one may know it. Where none does, since the znodes were
-lost or put back from an older copy, that would go on for ever. So a broker that is refused asks as a newcomer how much they
-know.
+A server rejects a client that has seen a later zxid than its own, because another server may be more current. If the
+metadata was lost or restored from a backup, no server is, and the broker would retry forever. So a rejected broker
+connects as a new client to find out the servers' latest zxid.
+
+Kafka counterpart: ZooKeeperClient.
 """
 
 from __future__ import annotations
@@ -42,15 +45,15 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-NOTES = "notes"  # what is counted there
-PATIENCE_S = 3.0  # how long a broker that stops waits for a server
-TOLD_AFTER_S, TOLD_AGAIN_S = 6.0, 300.0  # that no server is there; each has 5 s to answer
-LONGEST_ENDING_S = 5.0  # of a former session
-MOST_CHROOTS = 1000  # that are looked at
+NOTES = "notes"  # the kind of change count: writes of the local metadata copy
+PATIENCE_S = 3.0  # how long a broker that is shutting down waits for a server
+FIRST_WARNING_S, WARNING_INTERVAL_S = 6.0, 300.0  # for the warning that no server responds; each has 5 s
+LONGEST_ENDING_S = 5.0  # for a short-lived extra session
+MAX_CHROOTS = 1000  # searched for the cluster's metadata
 
 
 class BrokerClient(ClientStore):
-    """Whoever gets a MultiError looks again at what has changed; without the right to write that would have no end."""
+    """A client that raises NoAuth directly. Callers retry after a MultiError, and would do so forever without permission."""
 
     async def multi(self, operations: Iterable[Step]) -> list[str | Stat | None]:
         try:
@@ -62,7 +65,7 @@ class BrokerClient(ClientStore):
 
 
 class EnsembleStore(BrokerStore):
-    """In a ZooKeeper ensemble, or behind `pykbroker zookeeper`."""
+    """A metadata store on ZooKeeper servers or quorum voters."""
 
     is_shared = True
 
@@ -74,27 +77,29 @@ class EnsembleStore(BrokerStore):
         clock: Clock,
         connect: Connect,
         files: Files,
-        note: str,
+        session_path: str,
         has_run: bool,
     ) -> None:
-        """note: path of the file that names the session; a power cut may take it. has_run: this broker, as its logs tell.
+        """Create the client, or raise ConfigError.
 
-        Raises: ConfigError.
+        Args:
+            session_path: The file in which the session is saved. It may not survive a power failure.
+            has_run: The log directories show that this broker has run before.
         """
         self._broker_id = broker_id
-        self._files, self._note = files, note
-        self._former = read_note(files, note)
+        self._files, self._session_path = files, session_path
+        self._former = read_note(files, session_path)
         self._has_run = has_run or self._former is not None
         self.servers = servers
         timeout_ms = config.integer("zookeeper.session.timeout.ms")
         wait_ms = config.value("zookeeper.connection.timeout.ms")
-        self._wait_ms = int(wait_ms) if wait_ms else None  # for a server at the start; None: for ever
-        self._silence_s = (self._wait_ms or timeout_ms) / 1000  # of those that knew us already
+        self._wait_ms = int(wait_ms) if wait_ms else None  # for a server at startup; None is unlimited
+        self._reconnect_timeout_s = (self._wait_ms or timeout_ms) / 1000  # for a reconnect during startup
         tls = tls_of(config, files)
 
-        def client(ticket: Ticket | None = None, where: str = servers) -> ClientStore:
+        def client(ticket: Ticket | None = None, address: str = servers) -> ClientStore:
             return BrokerClient(
-                where,
+                address,
                 timeout_ms=timeout_ms,
                 random_bytes=clock.random_bytes,
                 connect=connect if tls is None else with_tls(connect, tls),
@@ -103,22 +108,22 @@ class EnsembleStore(BrokerStore):
 
         self._connected_at = 0.0
         self._state_changed = trio.Event()
-        self._refusal = trio.Event()
+        self._rejected = trio.Event()
         self._has_started = False
-        self._start = trio.CancelScope()  # ends where no server takes the broker back
+        self._startup_scope = trio.CancelScope()  # Cancelled if the servers keep rejecting a reconnect.
         self._make_client = client
         try:
             self._client = client()
         except ValueError as error:
             raise ConfigError("zookeeper.connect", servers, str(error)) from None
-        self._client.listen(self._tell)
-        self._client.on_refusal(self._refused)
+        self._client.listen(self._on_state_change)
+        self._client.on_refusal(self._on_rejected)
         self.store = self._client
 
-    # An ensemble numbers its transactions anew with each of its leaders, so a broker counts in a znode of its own.
+    # An ensemble's zxids jump with each new leader, so each broker keeps its change count in a znode of its own.
 
     async def found_count(self) -> Count:
-        await self._client.sync(znodes.BROKER_NOTES)  # a server may be behind the others
+        await self._client.sync(znodes.BROKER_NOTES)  # The server may lag behind the leader.
         try:
             data, _ = await self._client.get(znodes.note_path(self._broker_id))
         except NoNode:
@@ -133,7 +138,8 @@ class EnsembleStore(BrokerStore):
         return Count(found.number + 1, NOTES)
 
     async def now_ms(self) -> int | None:
-        path = f"{znodes.note_path(self._broker_id)}/time"  # a server tells the time of writes alone
+        # A server reveals its time only in the mtime of a write.
+        path = f"{znodes.note_path(self._broker_id)}/time"
         try:
             stat = await self._client.set(path, None)
         except NoNode:
@@ -141,174 +147,177 @@ class EnsembleStore(BrokerStore):
             stat = await self._client.set(path, None)
         return stat.mtime
 
-    def _tell(self, state: KeeperState) -> None:
+    def _on_state_change(self, state: KeeperState) -> None:
         self._state_changed.set()
         if state is KeeperState.DISCONNECTED:
-            logger.warning("the connection to ZooKeeper is lost")
+            logger.warning("Lost the connection to the metadata store at %s", self.servers)
         elif state is KeeperState.SYNC_CONNECTED:
             self._connected_at = trio.current_time()
-            self._start.deadline = math.inf
-            logger.info("connected to ZooKeeper with session 0x%x", self._client.session_id)
-            with suppress(OSError):  # then the next start waits for its end
-                write_note(self._files, self._note, self._client.ticket)
+            self._startup_scope.deadline = math.inf
+            logger.info("Connected to the metadata store with session 0x%x", self._client.session_id)
+            with suppress(OSError):  # Without the file, the next startup waits for the session to expire.
+                write_note(self._files, self._session_path, self._client.ticket)
 
     async def _end_former(self) -> None:
-        """The session of this broker's last run, if that was killed: its registration goes with it."""
+        """Close the session of this broker's last run if that was killed, which removes its registration."""
         if self._former is None:
             return
-        if self._former.is_anothers(self._files, self._note):
+        if self._former.is_anothers(self._files, self._session_path):
             logger.info(
-                "%s was written elsewhere, or before this machine was started: its session may be a living broker's",
-                self._note,
+                "Not closing the session in %s: the file is from another process, directory or boot, so a running"
+                " broker may own the session",
+                self._session_path,
             )
             return
         with trio.move_on_after(LONGEST_ENDING_S), suppress(SessionExpired):
-            async with self._make_client(self._former.ticket).running() as former:
-                await former.exists("/")
-                logger.info("ending the session 0x%x of this broker's last run", former.session_id)
+            async with self._make_client(self._former.ticket).running() as previous:
+                await previous.exists("/")
+                logger.info("Closing session 0x%x of this broker's last run", previous.session_id)
 
     async def check_chroot(self, cluster_id: str) -> None:
-        """Where there are no znodes, they may be lost, or zookeeper.connect leads past them. Raises: StartError, ZkError."""
         hosts, _, chroot = self.servers.partition("/")
-        async with self._make_client(where=hosts).running() as client:
+        async with self._make_client(address=hosts).running() as client:
             found = await chroot_of(client, cluster_id)
-        if found not in (None, f"/{chroot}".rstrip("/")):  # else another broker has just brought them back
+        # If it is in our own chroot, another broker has just recovered it.
+        if found not in (None, f"/{chroot}".rstrip("/")):
             raise StartError(
-                f"zookeeper.connect={self.servers}: the logs belong to the cluster whose znodes are at {hosts}{found};"
-                f" give that, or delete it if /{chroot} is to take its place",
+                f"zookeeper.connect={self.servers}: the logs belong to the cluster whose metadata is at {hosts}{found};"
+                f" use that address, or delete that metadata if /{chroot} is meant to replace it",
                 ExitCode.CONFIG,
             )
 
     async def run(self, lost: Callable[[], Awaitable[None]]) -> OSError | None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._client.run)
-            nursery.start_soon(self._follow_older_znodes)
-            nursery.start_soon(self._tell_of_silence)
+            nursery.start_soon(self._detect_outdated_servers)
+            nursery.start_soon(self._warn_while_disconnected)
             while True:
                 await self._client.wait_closed()
                 if self._client.state is KeeperState.CLOSED:
                     nursery.cancel_scope.cancel()
                     return None
-                logger.warning("the session with ZooKeeper has expired: this broker registers again")
+                logger.warning("The session with the metadata store has expired; registering again")
                 try:
                     await self._client.renew()
-                except SessionExpired:  # it was closed meanwhile: the broker stops
+                except SessionExpired:  # The client was closed, because the broker is shutting down.
                     nursery.cancel_scope.cancel()
                     return None
                 await lost()
 
-    async def _tell_of_silence(self) -> None:
-        """Soon, and then seldom, as long as no server is there. Until cancelled."""
+    async def _warn_while_disconnected(self) -> None:
+        """Warn while no server is reachable, soon at first and then rarely, until cancelled."""
         while True:
-            self._state_changed, pause_s = trio.Event(), TOLD_AFTER_S
+            self._state_changed, pause_s = trio.Event(), FIRST_WARNING_S
             while self._client.state is not KeeperState.SYNC_CONNECTED and not self._state_changed.is_set():
                 with trio.move_on_after(pause_s) as scope:
                     await self._state_changed.wait()
                 if scope.cancelled_caught:
                     logger.warning(
-                        "waiting for ZooKeeper at %s, and going on when it is there (%s)",
+                        "Waiting for the metadata store (ZooKeeper or controller quorum) at %s (%s)",
                         self.servers,
                         self._client.trouble,
                     )
-                    pause_s = TOLD_AGAIN_S
+                    pause_s = WARNING_INTERVAL_S
             await self._state_changed.wait()
 
     async def wait_ready(self) -> None:
-        """Also makes the chroot, and waits for the end of the session that this broker had before it was killed: its
-        registration would be in the way.
-        """
-        longest = "" if self._wait_ms is None else f", for up to {self._wait_ms} ms"
-        logger.info("looking for ZooKeeper at %s%s", self.servers, longest)
+        """Connect, create the chroot, and wait for the registration of a killed previous run to disappear."""
+        limit = "" if self._wait_ms is None else f" for up to {self._wait_ms} ms"
+        logger.info("Connecting to the metadata store at %s%s", self.servers, limit)
         with trio.move_on_after(math.inf if self._wait_ms is None else self._wait_ms / 1000) as scope:
             await self._client.make_chroot()
             await self._end_former()
         if scope.cancelled_caught:
             raise StartError(
-                f"zookeeper.connect={self.servers}: no server took us within {self._wait_ms} ms ({self._client.trouble});"
-                " start one (`pykbroker zookeeper` is one), or most of controller.quorum.voters if these are given."
-                " A broker with neither setting keeps its znodes itself",
+                f"cannot connect to the metadata store at {self.servers} within {self._wait_ms} ms"
+                f" ({self._client.trouble}); start the server in zookeeper.connect (for example with `pykbroker zookeeper`),"
+                " or a majority of controller.quorum.voters. With neither setting, a broker keeps its metadata itself",
                 ExitCode.TEMPFAIL,
             )
-        # The former session was granted as long as this one, and servers look at sessions in ticks of up to half of that.
-        # Its time begins anew with a try to end it that has failed, and with a server that starts again.
-        # Where this broker has had a run before, the last word of that may come as late, and keep its session alive.
+        # The old session has the same timeout as this one, and servers check for expiry at intervals of up to half of
+        # that. The timeout restarts after a failed attempt to close the session, and when a server restarts. If this
+        # broker has run before, the last packet of that run may also arrive that late and extend the session.
         sessions = 3 if self._has_run else 1.5
-        longest_s, tried_at = sessions * self._client.timeout_ms / 1000 + 1, trio.current_time()
-        while trio.current_time() < (deadline := max(tried_at, self._connected_at) + longest_s):
+        max_wait_s, tried_at = sessions * self._client.timeout_ms / 1000 + 1, trio.current_time()
+        while trio.current_time() < (deadline := max(tried_at, self._connected_at) + max_wait_s):
             with trio.move_on_at(deadline):
                 await wait_unregistered(self._client, self._broker_id)
                 return
-            # While no server is there, no session ends.
+            # Sessions do not expire while no server is up, so wait for one.
             await self._client.exists(znodes.broker_path(self._broker_id))
 
-    def _refused(self) -> None:
+    def _on_rejected(self) -> None:
         if self._client.last_zxid:
-            self._start.deadline = min(self._start.deadline, trio.current_time() + self._silence_s)
-        self._refusal.set()
+            self._startup_scope.deadline = min(
+                self._startup_scope.deadline, trio.current_time() + self._reconnect_timeout_s
+            )
+        self._rejected.set()
 
-    async def _follow_older_znodes(self) -> None:
-        """Until cancelled."""
+    async def _detect_outdated_servers(self) -> None:
+        """Abandon the session whenever the servers reject it because their metadata is older. Run until cancelled."""
         while True:
-            await self._refusal.wait()
-            # Before the question: meanwhile another server may take us, and tell of more.
+            await self._rejected.wait()
+            # Read this before the query, during which another server may accept this client and advance its zxid.
             seen = self._client.last_zxid
-            know_less = self._has_started and await self._told_zxid() < seen
-            if know_less and self._client.state is KeeperState.DISCONNECTED:
+            are_outdated = self._has_started and await self._told_zxid() < seen
+            if are_outdated and self._client.state is KeeperState.DISCONNECTED:
                 logger.warning(
-                    "the znodes were lost, or are an older copy, and this broker begins anew with them"
+                    "The metadata store was lost or restored from a backup; starting a new session"
                 )
                 self._client.give_up()
             await trio.sleep(PATIENCE_S)
-            self._refusal = trio.Event()
+            self._rejected = trio.Event()
 
     async def _told_zxid(self) -> float:
-        """The latest transaction that the servers know, as they tell who has seen none; infinite if they do not answer."""
+        """Return the latest zxid that the servers report to a new client, or infinity if they do not respond."""
         found = math.inf
         with trio.move_on_after(LONGEST_ENDING_S), suppress(ZkError):
-            async with self._make_client().running() as newcomer:
-                await newcomer.sync()  # a server may be behind the others
-                found = newcomer.last_zxid
+            async with self._make_client().running() as new_client:
+                await new_client.sync()  # The server may lag behind the leader.
+                found = new_client.last_zxid
         return found
 
     @contextmanager
     def bounded_silence(self) -> Iterator[None]:
-        """Servers with older znodes never take a client that has seen later ones, but they take the next start's."""
-        with self._start:
+        """Interrupt startup if reconnects keep failing. Servers with older metadata accept only the next attempt's
+        client.
+        """
+        with self._startup_scope:
             yield
             self._has_started = True
-        if self._start.cancelled_caught:
+        if self._startup_scope.cancelled_caught:
             raise StartInterrupted(
-                f"no server of ZooKeeper took the broker back within {self._silence_s:g} s ({self._client.trouble})"
+                f"could not reconnect to the metadata store within {self._reconnect_timeout_s:g} s ({self._client.trouble})"
             )
 
     async def hurry(self) -> None:
         while not self._client.closed:
             await trio.sleep(PATIENCE_S)
             if self._client.state is KeeperState.DISCONNECTED:
-                logger.warning("the broker stops without telling ZooKeeper, which cannot be reached")
+                logger.warning("Shutting down without deregistering: the metadata store is unreachable")
                 await self._client.close()
 
     async def close(self) -> None:
         await self._client.close()
         with suppress(OSError):
-            self._files.unlink(self._note)
+            self._files.unlink(self._session_path)
 
 
 async def chroot_of(client: ClientStore, cluster_id: str) -> str | None:
-    """Below which znode of the first level, or "", that cluster has its own; None: below none. Raises: ZkError."""
+    """Return the top-level chroot that holds this cluster's metadata, "" for the root, or None if there is none."""
     names: Sequence[str] = ()
     with suppress(NoAuth):
         names, _ = await client.children("/")
-    for above in ["", *(f"/{name}" for name in names[:MOST_CHROOTS])]:
+    for chroot in ["", *(f"/{name}" for name in names[:MAX_CHROOTS])]:
         with suppress(NoNode, NoAuth, znodes.MalformedZnode):
-            data, _ = await client.get(above + znodes.CLUSTER_ID)
+            data, _ = await client.get(chroot + znodes.CLUSTER_ID)
             if znodes.parse_cluster_id(data) == cluster_id:
-                return above
+                return chroot
     return None
 
 
 class EnsembleTls(TypedValues):
-    """`zookeeper.ssl.*` under the names of a listener's settings. A key has its store's password."""
+    """The `zookeeper.ssl.*` settings under a listener's setting names. The key uses the key store's password."""
 
     def __init__(self, config: BrokerConfig) -> None:
         self._config = config
@@ -322,9 +331,10 @@ class EnsembleTls(TypedValues):
 
 
 def tls_of(config: BrokerConfig, files: Files) -> ssl.SSLContext | None:
-    """What `zookeeper.ssl.*` ask for; None: no TLS. Raises: ConfigError."""
+    """Return the TLS context for `zookeeper.ssl.*`, or None if TLS is disabled. Raise ConfigError if it is unusable."""
     if not config.boolean("zookeeper.ssl.client.enable"):
         return None
-    from pykbroker.server.net.tls_settings import client_context  # few need it
+    # Imported late, because few brokers need it.
+    from pykbroker.server.net.tls_settings import client_context
 
     return client_context(EnsembleTls(config), files)

@@ -1,4 +1,4 @@
-"""The levels of features on which the cluster has agreed: clients and coordinators go by them."""
+"""The cluster's finalized feature levels. Kafka counterpart: FinalizedFeatures."""
 
 from __future__ import annotations
 
@@ -12,21 +12,19 @@ if TYPE_CHECKING:
 
 
 class FeatureLevels:
-    """config: the broker's settings, now."""
-
     def __init__(self, config: Callable[[], BrokerConfig], metadata: MetadataCache) -> None:
         self._config = config
         self._metadata = metadata
-        # With what each follows from, since every heartbeat asks.
-        self._known: dict[str, tuple[BrokerConfig, Mapping[int, BrokerImage], int]] = {}
+        # Every heartbeat needs a level, so each is cached with the config and brokers that it was computed from.
+        self._cache: dict[str, tuple[BrokerConfig, Mapping[int, BrokerImage], int]] = {}
 
     def level(self, feature: str) -> int:
         config, brokers = self._config(), self._metadata.image.brokers
-        known = self._known.get(feature)
-        if known is None or known[0] is not config or known[1] is not brokers:
-            from pykbroker.core.cluster import features  # no start should pay for it
+        cached = self._cache.get(feature)
+        if cached is None or cached[0] is not config or cached[1] is not brokers:
+            from pykbroker.core.cluster import features  # Imported late to keep startup fast.
 
-            agreed = config.integer(features.SETTINGS[feature])
-            level = features.finalized_level(feature, agreed, brokers.values())
-            known = self._known[feature] = config, brokers, level
-        return known[2]
+            configured = config.integer(features.SETTINGS[feature])
+            level = features.finalized_level(feature, configured, brokers.values())
+            cached = self._cache[feature] = config, brokers, level
+        return cached[2]

@@ -1,13 +1,13 @@
-"""Reading the whole cluster out of the store, and setting right what stands there unfinished.
+"""Loading the metadata image from the store, and finding the changes that were left incomplete.
 
-A controller that takes over finds what others left behind: a topic that an old tool wrote without an id, partitions without
-a state (their creation was cut off, or a tool added them), a deletion that was begun. All of it is decided from what was
-read, and written as the controller's own changes, together with the elections that follow (server/controller/leaders.py).
+A new controller can find a topic without an ID (written by an old tool), partitions without a state (their creation was
+interrupted, or a tool added them), or an unfinished deletion. It decides the repairs from what it has read, and writes
+them as its own changes, together with the resulting elections (server/controller/leaders.py).
 
-A broker may also have died and come back while there was no controller. The store tells: its registration is newer than the
-state of a partition that counts on it (`returned`).
+A broker may also have restarted while there was no controller. Its registration is then newer than the state of a
+partition that has it in the ISR (`restarted_replicas`).
 
-How the znodes are read, and what follows where one cannot be, stands in stored_topics.py and registered_brokers.py.
+stored_topics.py and registered_brokers.py read the znodes and handle unreadable ones.
 
 Kafka counterpart: KafkaController.onControllerFailover.
 """
@@ -44,16 +44,18 @@ from zk.store import Store
 logger = get_logger(__name__)
 
 CONFIGURED = ("brokers", "groups", "client-metrics", "users", "clients", "ips")
-"""Kinds of entity, besides topics, whose configuration the image holds. Users hold their logins and their quotas."""
-PARTITIONS_AT_ONCE = 200  # without a look at others: a millisecond
+"""The entity types, other than topics, whose configs the image holds. User configs contain credentials and quotas."""
+PARTITIONS_PER_YIELD = 200  # About a millisecond of work.
 
 
 class LoadedImage:
-    """What stands in the store.
+    """The metadata in the store, and the work that it leaves for the controller.
 
-    repairs: what the controller has to write so that the store says the same as the image, once there are states for the
-    partitions of `missing`, by topic. doomed: names that are to be deleted, and of which nothing can be read. restarted:
-    members of ISRs whose processes have died since the state was written.
+    Attributes:
+        missing: The partitions that have no state yet, by topic.
+        repairs: The other writes that make the store match the image.
+        marked_for_deletion: The names that are marked for deletion, but have no readable topic.
+        restarted: Each partition's ISR members that have restarted since its state was written.
     """
 
     def __init__(self, image: ClusterImage) -> None:
@@ -64,7 +66,7 @@ class LoadedImage:
         self.restarted: dict[TopicPartition, Collection[int]] = {}
 
     async def all_repairs(self, store: Store) -> list[Step]:
-        """Raises: ZkError."""
+        """Return the writes that create the missing states, followed by `repairs`."""
         creations = await state_creations(store, self.missing, self.image.controller_epoch)
         return [*chain.from_iterable(creations), *self.repairs]
 
@@ -77,8 +79,9 @@ async def load(
     new_id: Callable[[], bytes],
     intact: int | None,
 ) -> LoadedImage:
-    """The image with all topics and configurations; cluster id, controller and brokers are taken from `image`. new_id,
-    intact: as in `complete`. Raises: ZkError.
+    """Load all topics and configs. The cluster ID, controller and brokers come from `image`.
+
+    `new_id` and `intact` are passed to `complete_topic`.
     """
     loaded = LoadedImage(
         ClusterImage(image.cluster_id, image.controller_id, image.controller_epoch, image.brokers)
@@ -106,13 +109,13 @@ async def load(
 
 
 async def entity_configs(store: Store, known: ClusterImage, unreadable: UnreadableZnodes) -> EntityConfigs:
-    """What is set on the entities of the CONFIGURED kinds, by their paths below /config. Raises: ZkError."""
+    """Read the configs of the CONFIGURED_TYPES, by path below /config."""
 
     async def config(entity: str) -> Mapping[str, str]:
         try:
             return (await entity_config(store, entity))[0]
         except znodes.MalformedZnode as error:
-            unreadable.tell(error, "what is set there stays as it was; set it anew")
+            unreadable.tell(error, "keeping the previous config; set it again")
             return known.config(entity)
 
     async def entities_below(path: str) -> list[str]:
@@ -126,7 +129,7 @@ async def entity_configs(store: Store, known: ClusterImage, unreadable: Unreadab
 
 
 async def replaced_topics(store: Store, unreadable: UnreadableZnodes) -> dict[bytes, DeletedTopic]:
-    """Deleted topics whose names are used again, while brokers still have logs of them. Raises: ZkError."""
+    """Read the deleted topics whose names have been reused while brokers still have their logs."""
 
     async def replaced(name: str) -> DeletedTopic | None:
         try:
@@ -134,7 +137,7 @@ async def replaced_topics(store: Store, unreadable: UnreadableZnodes) -> dict[by
         except NoNode:
             return None
         except znodes.MalformedZnode as error:
-            unreadable.tell(error, "logs of a deleted topic may stay on a broker's disk; delete that znode")
+            unreadable.tell(error, "logs of a deleted topic may remain on a broker's disk; delete that znode")
             return None
 
     found = await each_of(await children(store, znodes.DELETED_LOGS), replaced)
@@ -142,7 +145,7 @@ async def replaced_topics(store: Store, unreadable: UnreadableZnodes) -> dict[by
 
 
 def deletion_of(topic: TopicImage) -> DeletedTopic:
-    """As it begins: every replica has its log."""
+    """Return the initial state of a topic's deletion, in which every replica still has its log."""
     holders: dict[int, list[int]] = {}
     for partition in topic.partitions:
         for broker_id in partition.replicas:
@@ -155,14 +158,17 @@ def deletion_of(topic: TopicImage) -> DeletedTopic:
 async def complete(
     stored: StoredTopic, loaded: LoadedImage, new_id: Callable[[], bytes], intact: int | None = None
 ) -> TopicImage:
-    """One topic; what has to be written for it is added to `loaded`. new_id: draws a topic id. intact: a broker that lost
-    nothing, however new its registration is.
+    """Build a topic's image, and add the writes that it needs to `loaded`.
+
+    Args:
+        new_id: Generates a topic ID.
+        intact: A broker that has lost nothing, however recent its registration is.
     """
     name, assignment, brokers = stored.name, stored.assignment, loaded.image.brokers
     partitions: list[PartitionImage] = []
     missing: list[PartitionImage] = []
     for index, state in enumerate(stored.states):
-        if index % PARTITIONS_AT_ONCE == PARTITIONS_AT_ONCE - 1:
+        if index % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1:
             await trio.lowlevel.checkpoint()
         if state is None:
             missing.append(
@@ -174,7 +180,7 @@ async def complete(
             partitions.append(missing[-1])
             continue
         partition = with_lives(state.partition, state.written, brokers, intact)
-        if since := returned(partition, state.written, brokers, intact):
+        if since := restarted_replicas(partition, state.written, brokers, intact):
             loaded.restarted[name, index] = since
         if state.is_odd and partition.isr:
             partition = partition._replace(partition_epoch=partition.partition_epoch + 1)
@@ -191,7 +197,7 @@ async def complete(
 
 
 def state_write(topic: str, partition: PartitionImage, controller_epoch: int) -> Step:
-    """Of a partition whose state has changed since it was read or written."""
+    """Return the conditional write for a partition state that has changed once since it was read or written."""
     data = znodes.format_state(partition, controller_epoch)
     return SetData(znodes.state_path(topic, partition.index), data, partition.partition_epoch - 1)
 
@@ -199,8 +205,10 @@ def state_write(topic: str, partition: PartitionImage, controller_epoch: int) ->
 def with_lives(
     partition: PartitionImage, written: int, brokers: Mapping[int, BrokerImage], intact: int | None = None
 ) -> PartitionImage:
-    """The partition, of which Apache Kafka or an earlier commit has written the state. Who is registered since then had
-    everything, and so had all whose logs are in their first life: they have lost nothing, whenever the state was written.
+    """Add the ISR's log incarnations to a state that Apache Kafka or an earlier pykbroker version wrote without them.
+
+    A broker that has run since before the state was written (at zxid `written`) is intact in its current incarnation.
+    Any other is intact only in its first incarnation, because then it has never lost anything.
     """
     if len(partition.replicas) == 1 or partition.whole.keys() >= {*partition.isr}:
         return partition
@@ -212,17 +220,17 @@ def with_lives(
     )
 
 
-def returned(
+def restarted_replicas(
     partition: PartitionImage, written: int, brokers: Mapping[int, BrokerImage], intact: int | None
 ) -> frozenset[int]:
-    """Members of the ISR whose processes have died since its state was written. written: transaction that did it."""
+    """Return the ISR members that have restarted since the state was written at zxid `written`."""
     return frozenset(
         each for each in partition.isr if each != intact and each in brokers and brokers[each].since > written
     )
 
 
 async def stored_assignment(store: Store, name: str) -> znodes.Assignment | None:
-    """None if there is no such topic. Raises: ZkError, znodes.MalformedZnode."""
+    """Read a topic's assignment, or return None if there is no such topic. Raise MalformedZnode if it is unreadable."""
     try:
         data, _ = await store.get(znodes.topic_path(name))
     except NoNode:
@@ -231,7 +239,7 @@ async def stored_assignment(store: Store, name: str) -> znodes.Assignment | None
 
 
 async def stored_topic_id(store: Store, name: str) -> bytes | None:
-    """As it is now. Raises: ZkError, znodes.MalformedZnode."""
+    """Read a topic's current ID, after syncing with the store's leader. Raise MalformedZnode if it is unreadable."""
     await store.sync(znodes.topic_path(name))
     found = await stored_assignment(store, name)
     return None if found is None else found.topic_id
@@ -240,13 +248,14 @@ async def stored_topic_id(store: Store, name: str) -> bytes | None:
 async def stored_partitions(
     store: Store,
     name: str,
-    wanted: Callable[[PartitionImage], bool],
+    predicate: Callable[[PartitionImage], bool],
     brokers: Mapping[int, BrokerImage],
 ) -> list[PartitionImage]:
-    """The partitions of a topic that have a state, as it is now, and as far as it can be read: whoever loads the cluster
-    tells the rest. wanted: looks at replicas and index, before the state is read. brokers: that are registered.
+    """Read the states of a topic's partitions. Missing and unreadable ones are skipped; `load` reports those.
 
-    Raises: ZkError.
+    Args:
+        predicate: Selects partitions by their index and replicas, before their states are read.
+        brokers: The registered brokers.
     """
     try:
         assignment = await stored_assignment(store, name)
@@ -262,16 +271,16 @@ async def stored_partitions(
             return with_lives(found, stat.mzxid, brokers)
         return None
 
-    asked = [
+    indexes = [
         index
         for index, replicas in enumerate(assignment.replicas)
-        if wanted(PartitionImage(index, NO_LEADER, 0, (), replicas))
+        if predicate(PartitionImage(index, NO_LEADER, 0, (), replicas))
     ]
-    return [each for each in await each_of(asked, state) if each is not None]
+    return [each for each in await each_of(indexes, state) if each is not None]
 
 
 async def staying_topics(store: Store, names: Iterable[str]) -> dict[str, znodes.Assignment]:
-    """Those of these topics that are there now, and not marked for deletion. Raises: ZkError."""
+    """Return the assignments of those topics that currently exist and are not marked for deletion."""
     await store.sync(znodes.BROKER_TOPICS)
     doomed = {*await children(store, znodes.DELETE_TOPICS)}
 
@@ -279,15 +288,15 @@ async def staying_topics(store: Store, names: Iterable[str]) -> dict[str, znodes
         try:
             return await stored_assignment(store, name)
         except znodes.MalformedZnode:
-            return znodes.UNREADABLE  # told by whoever reads all topics
+            return znodes.UNREADABLE  # `load` reports it.
 
-    asked = [name for name in names if name not in doomed]
-    found = zip(asked, await each_of(asked, assignment), strict=True)
+    indexes = [name for name in names if name not in doomed]
+    found = zip(indexes, await each_of(indexes, assignment), strict=True)
     return {name: topic for name, topic in found if topic is not None}
 
 
 async def children(store: Store, path: str) -> list[str]:
-    """The names below a path in their order; none if it is not there."""
+    """Return the sorted names below a path, or an empty list if the path does not exist."""
     try:
         names, _ = await store.children(path)
     except NoNode:
@@ -298,19 +307,19 @@ async def children(store: Store, path: str) -> list[str]:
 async def state_creations(
     store: Store, partitions: Mapping[str, Iterable[PartitionImage]], controller_epoch: int
 ) -> list[list[Step]]:
-    """For each of these topics the creates of its partitions' states, and of what is missing above them. Raises: ZkError."""
+    """Return, for each topic, the steps that create these partitions' states and any missing parents."""
 
     async def creations(topic: str) -> list[Step]:
-        above = znodes.partitions_path(topic)
+        parent = znodes.partitions_path(topic)
         steps: list[Step] = []
         try:
-            there = {*(await store.children(above))[0]}
+            existing = {*(await store.children(parent))[0]}
         except NoNode:
-            there, steps = set(), [Create(above)]
+            existing, steps = set(), [Create(parent)]
         for each in partitions[topic]:
-            if each.index % PARTITIONS_AT_ONCE == PARTITIONS_AT_ONCE - 1:
+            if each.index % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1:
                 await trio.lowlevel.checkpoint()
-            if str(each.index) not in there:
+            if str(each.index) not in existing:
                 steps.append(Create(znodes.partition_path(topic, each.index)))
             state = znodes.format_state(each, controller_epoch)
             steps.append(Create(znodes.state_path(topic, each.index), state))
@@ -320,9 +329,7 @@ async def state_creations(
 
 
 async def removals(store: Store, topics: Sequence[str]) -> list[list[Step]]:
-    """For each of these doomed topics the deletes of all that is there, from the leaves up, and of the mark that it is
-    doomed.
-    """
+    """Return, for each topic, the steps that delete its znodes from the leaves up, and finally its deletion marker."""
     roots = [
         path
         for topic in topics
@@ -332,7 +339,7 @@ async def removals(store: Store, topics: Sequence[str]) -> list[list[Step]]:
             znodes.topic_path(topic),
         )
     ]
-    trees = await trees_below(store, roots)
+    trees = await subtrees(store, roots)
     return [
         [Delete(path) for tree in reversed(trees[at : at + 3]) for path in tree]
         for at in range(0, len(trees), 3)
@@ -340,15 +347,15 @@ async def removals(store: Store, topics: Sequence[str]) -> list[list[Step]]:
 
 
 async def below(store: Store, path: str) -> list[str]:
-    """The paths of all that is there, the path itself included, in an order in which they can be deleted."""
-    return (await trees_below(store, [path]))[0]
+    """Return a path and all its descendants, in an order in which they can be deleted."""
+    return (await subtrees(store, [path]))[0]
 
 
-async def trees_below(store: Store, roots: Sequence[str]) -> list[list[str]]:
-    """`below` each of these."""
+async def subtrees(store: Store, roots: Sequence[str]) -> list[list[str]]:
+    """Return the `subtree` of each root."""
 
-    async def inner(place: tuple[int, str]) -> list[tuple[int, str]] | None:
-        root, path = place
+    async def list_children(node: tuple[int, str]) -> list[tuple[int, str]] | None:
+        root, path = node
         try:
             return [(root, f"{path}/{name}") for name in sorted((await store.children(path))[0])]
         except NoNode:
@@ -358,7 +365,7 @@ async def trees_below(store: Store, roots: Sequence[str]) -> list[list[str]]:
     level = list(enumerate(roots))
     while level:
         deeper: list[tuple[int, str]] = []
-        for (root, path), names in zip(level, await each_of(level, inner), strict=True):
+        for (root, path), names in zip(level, await each_of(level, list_children), strict=True):
             if names is not None:
                 found[root].append(path)
                 deeper += names

@@ -1,9 +1,9 @@
-"""Answers to Metadata as bytes, for as long as the cluster is the same.
+"""A cache of encoded Metadata responses, which is valid for one metadata image.
 
-Clients ask for their topics again and again, and after a broker's restart all of them do at once. What one was told is right
-for all who ask in the same words, in the same version and at the same address: the answer is made of nothing but these and
-the image of the cluster. So `KeptAnswers` belong to one image and go with it. Whoever begins to answer takes hold of them
-before, and may put in an answer that comes late: nobody looks there any more.
+Clients request the same topics repeatedly, and after a broker restart they all do so at once. A response depends only
+on the request, its version, the address it arrived at, and the image. So each image gets a new `ResponseCache`. A
+handler takes the cache before it builds a response, and can safely add the response late: an outdated cache is no
+longer read.
 """
 
 from __future__ import annotations
@@ -15,27 +15,31 @@ import trio
 from pykbroker.machine.transport import Buffer
 
 MOST_BYTES = 16 * 1024 * 1024
-"""Of all that is kept. Behind them all begins anew."""
+"""The cache is cleared when it would exceed this size."""
 ENTRY_BYTES = 1024
-"""What Python takes for a question and its answer besides their bytes: a client may ask for little in very many ways."""
+"""Python's overhead per entry. It is counted because a client can send very many distinct small requests."""
 
 
 class KeptAnswers(dict[Hashable, Sequence[Buffer]]):
-    """By what was asked. being_made: those that take a while; the event comes behind each, whatever has become of it."""
+    """Encoded responses by request.
 
-    __slots__ = ("_room", "being_made")
+    Attributes:
+        in_progress: An event for each response that takes a while to build. It is set even if building fails.
+    """
+
+    __slots__ = ("_free_bytes", "being_made")
 
     def __init__(self) -> None:
-        self._room = MOST_BYTES
+        self._free_bytes = MOST_BYTES
         self.being_made: dict[Hashable, trio.Event] = {}
 
-    def keep(self, asked: Hashable, answer: Sequence[Buffer], size: int) -> None:
-        """size: of the question and the answer."""
+    def keep(self, key: Hashable, response: Sequence[Buffer], size: int) -> None:
+        """Add a response. `size` is the number of bytes in the request and the response."""
         size += ENTRY_BYTES
         if size > MOST_BYTES:
             return
-        if size > self._room:
+        if size > self._free_bytes:
             self.clear()
-            self._room = MOST_BYTES
-        self._room -= size
-        self[asked] = answer
+            self._free_bytes = MOST_BYTES
+        self._free_bytes -= size
+        self[key] = response

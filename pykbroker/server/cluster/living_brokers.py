@@ -1,7 +1,8 @@
-"""Which of the registered brokers live, for decisions that depend on it (core/controller/broker_changes.py).
+"""A check of which registered brokers are really alive, for the decisions in core/controller/broker_changes.py.
 
-A broker that was killed stays registered until its session is over. One that takes what the controller says to that very
-registration lives, and was not away. So all are told who is registered.
+A killed broker stays registered until its session expires. A broker that accepts a controller request for the broker
+epoch of its registration is alive and has not restarted. So the check sends each broker an UpdateMetadata request with
+the broker list.
 """
 
 from __future__ import annotations
@@ -19,50 +20,50 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-ANSWER_S = 1.0  # leaders that are gone are replaced behind it
+PROBE_TIMEOUT_S = 1.0  # The replacement of dead leaders waits for this.
 
 Connect = Callable[[BrokerImage], "Peer | None"]
-"""To another broker."""
+"""Returns a connection to another broker."""
 
 
 class LivingBrokers:
-    """At one moment. known: so far. Nobody is asked before a decision depends on it, and then all are, once."""
+    """The brokers that are confirmed to be alive at one moment. They are probed once, and only if a decision needs it."""
 
     def __init__(self, image: ClusterImage, connect: Connect) -> None:
-        """image: of this broker, which is the controller."""
+        """`image` is the image of this broker, which is the controller."""
         self.known = frozenset({image.controller_id})
         self._image = image
         self._connect = connect
-        self._has_asked = False
+        self._has_probed = False
 
     async def ask(self) -> bool:
-        """Whether more is known now."""
-        if self._has_asked:
+        """Probe the other brokers, unless that was done before. Return whether `confirmed` has grown."""
+        if self._has_probed:
             return False
-        self._has_asked = True
+        self._has_probed = True
         before = self.known
         async with trio.open_nursery() as nursery:
             for broker in self._image.brokers.values():
                 peer = None if broker.id in before else self._connect(broker)
                 if peer is not None:
-                    nursery.start_soon(self._tell, broker, peer)
+                    nursery.start_soon(self._probe_broker, broker, peer)
         return before != self.known
 
-    async def _tell(self, broker: BrokerImage, peer: Peer) -> None:
-        # Nothing that a broker alone should pay for.
+    async def _probe_broker(self, broker: BrokerImage, peer: Peer) -> None:
+        # Imported late, because a standalone broker never needs it.
         from pykbroker.server.peers.order_messages import UPDATE_METADATA, Head, update_metadata
 
         image = self._image
-        head: Head = {
+        header: Head = {
             "controller_id": image.controller_id,
             "controller_epoch": image.controller_epoch,
             "broker_epoch": broker.epoch,
         }
         try:
-            answer = await peer.ask(UPDATE_METADATA, update_metadata(head, image, image), ANSWER_S)
-            if not answer.error_code:
+            response = await peer.ask(UPDATE_METADATA, update_metadata(header, image, image), PROBE_TIMEOUT_S)
+            if not response.error_code:
                 self.known |= {broker.id}
         except OSError as error:
-            logger.debug("broker %d does not answer: %s", broker.id, error)
+            logger.debug("Broker %d did not respond to a liveness check: %s", broker.id, error)
         finally:
             await peer.aclose()

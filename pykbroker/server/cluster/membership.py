@@ -1,10 +1,12 @@
-"""Who is there and who decides: the watches on /controller and /brokers/ids, and what follows from them.
+"""The watches on /controller and /brokers/ids, which drive controller failover and react to broker changes.
 
-Every broker watches /controller. When it goes, all stand for election with the same write, and one wins: it loads the
-cluster, sets right what is unfinished, and from then on watches the brokers. A broker that comes, goes or comes back gets
-leaders moved, as soon as its session ends and not at some tick. One that is the controller no longer just stops deciding:
-its writes would be refused anyway, since the epoch has moved on. One that reaches too few others deletes /controller itself,
-and stands for election again after everybody else (majority.py). (Kafka: KafkaController)
+Every broker watches /controller. When it disappears, all brokers attempt the same write and one wins. The winner loads
+the metadata, completes interrupted changes, and moves leaderships as soon as a broker joins, leaves or restarts. A
+deposed controller simply stops deciding; the store would reject its writes anyway, because the epoch has advanced. A
+controller that reaches too few brokers deletes /controller itself, and lets the others run for election first
+(server/controller/majority.py).
+
+Kafka counterpart: the ControllerChangeHandler and BrokerChangeHandler of KafkaController.
 """
 
 from __future__ import annotations
@@ -32,11 +34,19 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 RETRY_S = 0.5
-MOMENT_S = 0.01
-OTHERS_FIRST_S = 3.0  # to stand for election, when this broker has given up its place
+SESSION_WAIT_S = 0.01
+ELECTION_DELAY_S = 3.0  # how long a controller that has resigned waits before it runs again
 
 
 class Membership:
+    """One broker's part in controller elections, and its view of the registered brokers.
+
+    Args:
+        registered: Waits until this broker is registered in its current session.
+        register: Registers this broker again.
+        own_epoch: Returns the broker epoch that this broker believes it has.
+    """
+
     def __init__(
         self,
         broker_id: int,
@@ -48,9 +58,6 @@ class Membership:
         register: Callable[[], Awaitable[None]],
         own_epoch: Callable[[], int],
     ) -> None:
-        """registered: returns when this broker is, in the session of now. register: does it anew. own_epoch: of the
-        registration that this broker goes by.
-        """
         self._own_epoch = own_epoch
         self._register = register
         self._broker_id = broker_id
@@ -59,107 +66,105 @@ class Membership:
         self._controller = controller
         self._clock = clock
         self._registered = registered
-        self._gives_way = False  # the next election is for the others first
+        self._defers_election = False  # Other brokers go first in the next election.
 
     async def run(self) -> None:
-        """Until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep, self._follow_controller)
-            nursery.start_soon(self._keep, self._controller.configs.follow)
+            nursery.start_soon(self._keep_running, self._watch_controller)
+            nursery.start_soon(self._keep_running, self._controller.configs.follow)
 
-    async def _keep(self, follow: Callable[[], Awaitable[None]]) -> None:
-        """After a lost session this broker registers again before it stands for election."""
+    async def _keep_running(self, follow: Callable[[], Awaitable[None]]) -> None:
+        """Run a watcher forever. After a lost session, wait for the new registration before restarting it."""
         while True:
             await self._registered()
             try:
                 await follow()
             except SessionExpired:
-                await trio.sleep(MOMENT_S)  # the broker may stop, and then there is no other session
+                await trio.sleep(SESSION_WAIT_S)  # There is no next session if the broker is shutting down.
             except (ZkError, ApiError) as error:
-                logger.warning("the cluster cannot be followed now: %s", error)
-                await self._mend(error)
+                logger.warning("Failed to watch the cluster metadata; retrying: %s", error)
+                await self._back_off(error)
 
-    async def _mend(self, error: Exception) -> None:
-        """Somebody may have deleted znodes that are always there."""
+    async def _back_off(self, error: Exception) -> None:
+        """Pause before a retry, and recreate the persistent paths in case they were deleted."""
         await trio.sleep(RETRY_S)
         if isinstance(error, NoNode):
             with suppress(ZkError):
                 await self._store.ensure_paths(znodes.PERSISTENT_PATHS)
 
-    async def _follow_controller(self) -> None:
+    async def _watch_controller(self) -> None:
         while True:
-            # Another session may have begun meanwhile, with znodes that are to be restored first.
+            # A new session may have begun, and its metadata may need recovery first.
             await self._registered()
             changed = OneChange()
             try:
-                standing = await controller_election.controller(self._store, changed)
+                current = await controller_election.controller(self._store, changed)
             except NoNode:
-                await self._others_first()
-                await self._stand()
+                await self._defer_election()
+                await self._run_for_election()
                 continue
-            if standing.controller_id == NO_CONTROLLER:
-                await self._stand()
+            if current.controller_id == NO_CONTROLLER:
+                await self._run_for_election()
                 continue
-            leads = standing.controller_id == self._broker_id
-            if leads:
-                if standing.is_odd:  # others read it, too
+            is_controller = current.controller_id == self._broker_id
+            if is_controller:
+                if current.is_odd:  # Other brokers read it too.
                     data = znodes.format_controller(self._broker_id, self._clock.now_ms())
-                    await self._store.set(znodes.CONTROLLER, data, standing.version)
+                    await self._store.set(znodes.CONTROLLER, data, current.version)
                     continue
-                await self._stand()  # the answer may have been lost, or the store while it took over
+                # The election's response may have been lost, or the takeover interrupted.
+                await self._run_for_election()
             else:
-                await self._controller.resign(standing.controller_id)
+                await self._controller.resign(current.controller_id)
             async with trio.open_nursery() as nursery:
-                if leads:
+                if is_controller:
                     nursery.start_soon(self._controller.announce)
                     nursery.start_soon(self._controller.keep_balance)
                     nursery.start_soon(self._controller.compare_logs)
-                    nursery.start_soon(self._keep, self._watch_epoch)
-                    nursery.start_soon(self._keep, self._step_down)
+                    nursery.start_soon(self._keep_running, self._watch_epoch)
+                    nursery.start_soon(self._keep_running, self._step_down)
                     for follow in self._controller.znode_requests.follows:
-                        nursery.start_soon(self._keep, follow)
+                        nursery.start_soon(self._keep_running, follow)
                 nursery.start_soon(self._watch_brokers)
                 await changed.wait()
                 nursery.cancel_scope.cancel()
 
-    async def _stand(self) -> None:
-        least_epoch = self._metadata.image.controller_epoch
-        leadership = await controller_election.stand(
-            self._store, self._broker_id, self._clock.now_ms(), least_epoch
-        )
-        if leadership is not None:
-            await self._controller.take_over(leadership)
+    async def _run_for_election(self) -> None:
+        min_epoch = self._metadata.image.controller_epoch
+        term = await controller_election.stand(self._store, self._broker_id, self._clock.now_ms(), min_epoch)
+        if term is not None:
+            await self._controller.take_over(term)
 
     async def _step_down(self) -> None:
-        """When this controller reaches too few brokers."""
+        """Resign once this controller reaches too few brokers."""
         await self._controller.majority_lost()
-        self._gives_way = True
-        await self._delete_own()
+        self._defers_election = True
+        await self._delete_controller_znode()
 
-    async def _others_first(self) -> None:
-        """If this broker has just given up its place."""
-        gives_way, self._gives_way = self._gives_way, False
+    async def _defer_election(self) -> None:
+        """Give the other brokers a head start if this broker has just resigned."""
+        defers, self._defers_election = self._defers_election, False
         changed = OneChange()
-        if gives_way and await self._store.exists(znodes.CONTROLLER, changed) is None:
-            with trio.move_on_after(OTHERS_FIRST_S):
+        if defers and await self._store.exists(znodes.CONTROLLER, changed) is None:
+            with trio.move_on_after(ELECTION_DELAY_S):
                 await changed.wait()
 
-    async def _delete_own(self) -> None:
-        """/controller, if it still is this broker's."""
+    async def _delete_controller_znode(self) -> None:
+        """Delete /controller if this session still owns it."""
         own = await self._store.exists(znodes.CONTROLLER)
         if own is not None and own.ephemeral_owner == self._store.session_id:
             await self._store.delete(znodes.CONTROLLER)
 
     async def _watch_epoch(self) -> None:
-        """A controller's writes are refused once somebody else has written its epoch: then there is to be an election."""
+        """Force an election if /controller_epoch is changed externally, because this controller's writes then fail."""
         while True:
             changed = OneChange()
             stat = await self._store.exists(znodes.CONTROLLER_EPOCH, changed)
             if stat is None or stat.version != self._controller.epoch_version:
                 logger.warning(
-                    "%s was changed by somebody else: this controller steps down", znodes.CONTROLLER_EPOCH
+                    "Resigning as controller: %s was changed by another client", znodes.CONTROLLER_EPOCH
                 )
-                await self._delete_own()
+                await self._delete_controller_znode()
             await changed.wait()
 
     async def _watch_brokers(self) -> None:
@@ -170,20 +175,20 @@ class Membership:
                 known = self._metadata.image.brokers
                 brokers = await self._controller.registered_brokers.read(known, changed)
                 own = brokers.get(self._broker_id)
-                # Where the controller changes while this registers, that is cut short, and may be done in the store alone.
+                # A controller change can cancel a registration after it was written to the store.
                 if own is None or own.epoch != self._own_epoch():
                     logger.warning(
-                        "this broker's registration is gone, or is not the one it knows: it registers again"
+                        "Registering again: this broker's registration is missing or has an unexpected broker epoch"
                     )
                     await self._register()
                     continue
                 await self._controller.brokers_are(brokers)
             except SessionExpired:
-                await trio.sleep(MOMENT_S)  # as in `_keep`
+                await trio.sleep(SESSION_WAIT_S)  # as in `_keep_running`
                 continue
             except (ZkError, ApiError) as error:
-                logger.warning("the brokers that are alive cannot be taken in now: %s", error)
-                await self._mend(error)
+                logger.warning("Failed to process a change of the registered brokers; retrying: %s", error)
+                await self._back_off(error)
                 continue
             with trio.move_on_at(self._controller.absent_brokers.until):
                 await changed.wait()

@@ -1,7 +1,7 @@
-"""The current image of the cluster, and who wants to know when it is another one.
+"""The current metadata image, and notification of its changes. Kafka counterpart: MetadataCache.
 
-Whoever swaps it holds the lock of the cluster's writer (cluster_writer.py). Readers take `.image` and keep it for as long as
-they need one consistent state.
+Only the holder of the `ClusterWriter` lock swaps the image. A reader takes `.image` and keeps it for as long as it
+needs a consistent state.
 """
 
 from __future__ import annotations
@@ -21,11 +21,13 @@ Subscriber = Callable[[ClusterImage, ClusterImage], None]
 
 
 class MetadataCache:
-    """The image, swapped whole.
+    """The holder of the current image.
 
-    parts: what handlers built from single topics, as (topic, brokers, built) by a key of theirs that begins with the topic's
-    name. An entry is good as long as topic and brokers in it are still those of the image: one may come late, from a thread.
-    answers: what clients were told of this image.
+    Attributes:
+        topic_responses: Metadata response entries as (topic, brokers, entry), under a key that starts with the topic
+            name. An entry is valid only while its topic and brokers are the image's, because a worker thread may add it
+            late.
+        responses: The encoded responses for the current image.
     """
 
     def __init__(self, image: ClusterImage | None = None) -> None:
@@ -36,14 +38,14 @@ class MetadataCache:
         self._waiters = trio.lowlevel.ParkingLot()
 
     def subscribe(self, callback: Subscriber) -> None:
-        """Have `callback(old, new)` called at every swap, in order, before the change is answered.
+        """Call `callback(old, new)` for every swap, in order, before the change is acknowledged.
 
-        It must not wait and not swap. What it raises is a bug and goes up to the writer.
+        The callback must not swap the image. An exception in it is a bug, and propagates to the writer.
         """
         self._subscribers.append(callback)
 
     def swap(self, image: ClusterImage) -> None:
-        """Make this the image. Only within `ClusterWriter.hold` or `change`."""
+        """Publish a new image. Call this only within `ClusterWriter.hold` or `change`."""
         old, self.image = self.image, image
         self.answers = KeptAnswers()
         if old.brokers is not image.brokers or len(self.parts) > 8 * len(image.topics) + 64:
@@ -53,9 +55,9 @@ class MetadataCache:
         self._waiters.unpark_all()
 
     def stir(self) -> None:
-        """Something else has changed that is noted together with the image."""
+        """Wake the waiters because related state, such as the ACLs, has changed."""
         self._waiters.unpark_all()
 
     async def wait_change(self) -> None:
-        """Return at the next swap, or before. Look before and after: a change between two waits is not kept for you."""
+        """Wait for the next swap. Wakeups can be spurious and are not queued, so check the condition before each wait."""
         await self._waiters.park()

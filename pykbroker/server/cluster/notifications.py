@@ -1,9 +1,10 @@
-"""Notifications: how brokers hear that settings, access control lists or tokens have changed.
+"""Change notifications, which tell brokers that configs, ACLs or delegation tokens have changed.
 
-Whoever changes a znode creates a numbered one below a directory of changes, in the same transaction, that names what has
-changed. Every broker watches that directory and reads what is named. Notifications are never consumed: each broker takes in
-those above the last that it has seen, and whoever writes the next one deletes those that are 15 minutes older than the last.
-How old they are tells the clock of the server alone: one that differs would have some deleted before others have read them.
+The transaction that changes a znode also creates a sequential znode that names it. Every broker watches the parent of
+these notifications, and reads the znodes that they name. Reading does not consume a notification: each broker processes
+those after the last one it has seen, and writers purge those that are 15 minutes older than the newest. Only the
+server's timestamps are compared, because a broker with a skewed clock could purge notifications that others have not
+read.
 
 Kafka counterpart: ZkNodeChangeNotificationListener.
 """
@@ -25,17 +26,17 @@ from zk.store import Store
 LIFE_MS = 15 * 60 * 1000
 OUTDATED_AT_ONCE = 100
 TIDIES_EACH_MS = 60_000
-DIGITS = 10  # of a sequential znode
+DIGITS = 10  # in the suffix of a sequential znode
 
 
 class Notifications:
-    """Those of one kind. prefix: of their paths, before the number."""
+    """The notifications of one kind. `prefix` is their path without the sequence number."""
 
     def __init__(self, store: Store, prefix: str, clock: Clock) -> None:
         self.store = store
         self.prefix = prefix
         self._clock = clock
-        self._tidied_ms = 0  # when no more were outdated
+        self._purged_ms = 0  # when the last purge left nothing expired
 
     @property
     def directory(self) -> str:
@@ -45,33 +46,32 @@ class Notifications:
         return Create(self.prefix, data, sequential=True)
 
     async def follow(self, take_in: Callable[[Sequence[str]], Awaitable[None]]) -> None:
-        """Until cancelled. take_in: gets the paths of new ones in their order, at first of all.
-
-        Raises: ZkError.
+        """Pass the paths of all existing notifications to `handle`, in order, and then those of new ones, until
+        cancelled.
         """
         seen = ""
         while True:
             changed = OneChange()
             names, _ = await self.store.children(self.directory, changed)
-            news = sorted(name for name in names if name > seen and self.are(name))
-            await take_in([f"{self.directory}/{name}" for name in news])
-            seen = max([seen, *news])
+            new_names = sorted(name for name in names if name > seen and self.are(name))
+            await take_in([f"{self.directory}/{name}" for name in new_names])
+            seen = max([seen, *new_names])
             await changed.wait()
 
     async def tidy(self) -> None:
-        """Before a change, and not before each: it takes longer than that, where the store is far away."""
-        if abs(self._clock.now_ms() - self._tidied_ms) < TIDIES_EACH_MS:
+        """Delete expired notifications before a change. This is rate-limited: with a remote store it outlasts the change."""
+        if abs(self._clock.now_ms() - self._purged_ms) < TIDIES_EACH_MS:
             return
-        with suppress(ZkError):  # another broker may be deleting them, too
+        with suppress(ZkError):  # Another broker may be purging too.
             outdated = await self.outdated()
             if outdated:
                 await self.store.multi(outdated)
             if len(outdated) < OUTDATED_AT_ONCE:
-                self._tidied_ms = self._clock.now_ms()
+                self._purged_ms = self._clock.now_ms()
 
     async def outdated(self) -> list[Step]:
-        """Deletes of those that every broker must have seen; of many only the oldest. Raises: ZkError."""
-        names = await children(self.store, self.directory)  # thousands, after as many changes
+        """Return the deletes for the oldest notifications that every broker must have seen."""
+        names = await children(self.store, self.directory)  # There can be thousands.
         last = next(filter(self.are, reversed(names)), None)
         if last is None:
             return []
@@ -88,6 +88,6 @@ class Notifications:
         ]
 
     def are(self, name: str) -> bool:
-        """Is this child written as brokers and tools write them? Others say nothing, and would hide these."""
+        """Return whether a child is named like a notification. Any other name could sort last and hide real ones."""
         number = f"{self.directory}/{name}".removeprefix(self.prefix)
         return len(number) == DIGITS and number.isascii() and number.isdecimal()

@@ -1,8 +1,8 @@
-"""Asking the store many things at once.
+"""Concurrent requests to the metadata store.
 
-A question to znodes behind a network takes as long as the way there and back, however small it is: ten thousand of them, one
-after the other, take twenty seconds at 2 ms. So many are on their way together; how many is bounded, since each may bring a
-megabyte. A store in this process answers at once, and one task is enough to ask it.
+Each request to a remote store takes a round trip, so 10,000 sequential requests take 20 seconds at 2 ms. Many are
+therefore in flight at once. Their number is bounded, because each response can be a megabyte. An embedded store
+responds immediately, and then one task does all the work.
 """
 
 from __future__ import annotations
@@ -13,34 +13,34 @@ from typing import TypeVar
 import trio
 
 Item = TypeVar("Item")
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 IN_FLIGHT = 256
-ASKED_AT_ONCE = 64  # without a look at others, where nobody has to be waited for
+REQUESTS_PER_YIELD = 64  # Yield to other tasks this often, even if no request blocks.
 
 
 async def each_of(
-    items: Sequence[Item], ask: Callable[[Item], Awaitable[Answer]], most: int = IN_FLIGHT
-) -> list[Answer]:
-    """What `ask` returns for each item, in the order of the items. most: so many are asked at the same time.
+    items: Sequence[Item], request: Callable[[Item], Awaitable[Result]], most: int = IN_FLIGHT
+) -> list[Result]:
+    """Call `request` for each item concurrently, and return the results in the order of the items.
 
-    Raises: what the first `ask` that fails raises; no other is begun then, and those on their way are given up.
+    The first exception cancels the calls in flight and is raised.
     """
     if len(items) < 2:
-        return [await ask(item) for item in items]
-    answers: dict[int, Answer] = {}
+        return [await request(item) for item in items]
+    results: dict[int, Result] = {}
     numbered = iter(enumerate(items))
-    begun = 0
+    started = 0
     failures: list[Exception] = []
 
     async def work() -> None:
-        nonlocal begun
+        nonlocal started
         for number, item in numbered:
-            begun += 1
-            if begun % ASKED_AT_ONCE == 0:
+            started += 1
+            if started % REQUESTS_PER_YIELD == 0:
                 await trio.lowlevel.checkpoint()
             try:
-                answers[number] = await ask(item)
+                results[number] = await request(item)
             except Exception as error:
                 failures.append(error)
                 nursery.cancel_scope.cancel()
@@ -48,10 +48,10 @@ async def each_of(
 
     async with trio.open_nursery() as nursery:
         for _ in range(most):
-            if begun == len(items):
+            if started == len(items):
                 break
             nursery.start_soon(work)
             await trio.lowlevel.checkpoint()
     if failures:
         raise failures[0]
-    return [answers[number] for number in range(len(items))]
+    return [results[number] for number in range(len(items))]

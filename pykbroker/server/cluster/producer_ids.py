@@ -1,14 +1,16 @@
-"""Producer ids: no two producers of the cluster, ever, get the same one.
+"""Allocation of producer IDs, which are unique for the lifetime of the cluster.
 
-The cluster shares a counter in the store, /latest_producer_id_block, out of which a broker takes a block of 1000 at a
-time: a write at the version that it has read, so of two brokers that want the same block one starts over. What is left
-of a block at a stop is lost; there are 2**63. (Kafka: ZkProducerIdManager; the znode's JSON is Kafka's)
+Brokers take blocks of 1000 IDs from the counter in /latest_producer_id_block, which has Kafka's JSON format. The write
+is conditional on the version that was read, so one of two competing brokers retries. The rest of a block is lost at
+shutdown; there are 2**63 IDs.
 
-The counter can be lost, or come back from an older copy, while the logs still know the producers of then, and would take a
-new producer's batches for repetitions of theirs. So it keeps up with the time: there is a block for every millisecond since
-1970, and none begins below that of now. No store writes a thousand blocks a second for long, so whatever was given at any
-time before, by whomever, lies below, also ids that stand in a log that is not here, or in one that will come back. (Now that
-is 1.8e15: JavaScript's numbers are exact to 9e15, which is in 2255.)
+The counter can be lost or restored from a backup while the logs still know the earlier producers. A new producer that
+reused an ID would have its batches dropped as duplicates. So the counter also follows the clock: there is one block for
+each millisecond since 1970, and no new block starts below the current one. No store sustains 1000 blocks a second, so
+every ID that was ever assigned is lower, including those in logs on other or absent brokers. IDs are now about 1.8e15,
+and stay exact as JavaScript numbers (9e15) until the year 2255.
+
+Kafka counterpart: ZkProducerIdManager.
 """
 
 from __future__ import annotations
@@ -32,28 +34,29 @@ LAST_ID = (1 << 63) - 1
 
 
 class ProducerIds:
-    """Gives out producer ids on one broker. now_ms: wall clock."""
+    """The producer ID allocator of one broker. `now_ms` is the wall clock."""
 
     def __init__(self, store: Store, broker_id: int, now_ms: Callable[[], int] = lambda: 0) -> None:
         self._store = store
         self._now_ms = now_ms
         self._broker_id = broker_id
         self._next = 0
-        self._end = 0  # behind the last of the block
+        self._end = 0  # exclusive
         self._lock = trio.Lock()
 
     def take(self) -> int | None:
-        """The next id of the block; None if a new block is due."""
+        """Return the next ID of the current block, or None if the block is used up."""
         if self._next >= self._end:
             return None
         self._next += 1
         return self._next - 1
 
     async def next(self) -> int:
-        """The next id, out of a new block if need be.
+        """Return the next ID, and allocate a new block if necessary.
 
-        Raises: ApiError COORDINATOR_NOT_AVAILABLE when the store fails (producers try again), UNKNOWN_SERVER_ERROR when
-        there is no id left.
+        Raises:
+            ApiError: COORDINATOR_NOT_AVAILABLE, which producers retry, if the store fails. UNKNOWN_SERVER_ERROR if no
+                IDs are left.
         """
         async with self._lock:
             producer_id = self.take()
@@ -62,14 +65,15 @@ class ProducerIds:
                     self._next, self._end = await self.allocate(self._broker_id)
                 except (ZkError, OSError) as error:
                     raise ApiError(
-                        ErrorCode.COORDINATOR_NOT_AVAILABLE, f"no block of producer ids to be had: {error}"
+                        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+                        f"Failed to allocate a block of producer IDs: {error}",
                     ) from error
                 producer_id = self.take()
                 assert producer_id is not None
             return producer_id
 
     async def allocate(self, broker_id: int) -> tuple[int, int]:
-        """(first id, behind the last) of a block that is now that broker's. Raises: ApiError, ZkError."""
+        """Allocate a block to a broker, and return its first ID and its exclusive end."""
         while True:
             try:
                 data, stat = await self._store.get(PATH)
@@ -77,35 +81,35 @@ class ProducerIds:
                 with suppress(NodeExists):
                     await self._store.create(PATH, None)
                 continue
-            start = self._start(data)
+            start = self._next_block_start(data)
             if start > LAST_ID - BLOCK:
-                raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "all producer ids of this cluster are used up")
+                raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "The cluster has exhausted all producer IDs.")
             try:
                 await self._store.set(PATH, block_from(broker_id, start), stat.version)
             except BadVersion:
                 continue
             return start, start + BLOCK
 
-    def _start(self, data: bytes | None) -> int:
-        """Where the next block begins. data: the znode's. Raises: ApiError."""
+    def _next_block_start(self, data: bytes | None) -> int:
+        """Return the first ID of the next block, given the znode's data."""
         least = self._now_ms() * BLOCK
         try:
             return max(_after(data), least)
         except ValueError as error:
             if not least:
                 raise ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from error
-            logger.warning("%s, and is written anew: producer ids go on at %d", error, least)
+            logger.warning("%s; overwriting it, and continuing with producer ID %d", error, least)
             return least
 
 
 def block_from(broker_id: int, start: int) -> bytes:
-    """What the znode says of the last block that was given."""
+    """Return the znode's data for the block that starts at `start`."""
     end = start + BLOCK - 1
     return f'{{"version":1,"broker":{broker_id},"block_start":"{start}","block_end":"{end}"}}'.encode()
 
 
 def _after(data: bytes | None) -> int:
-    """The first id behind the block that the znode names; 0 if none was given yet. Raises: ValueError."""
+    """Return the first ID after the block in the znode, or 0 if it has none. Raise ValueError if it is malformed."""
     if not data:
         return 0
     import json
@@ -115,5 +119,5 @@ def _after(data: bytes | None) -> int:
     except (ValueError, KeyError, TypeError, OverflowError):
         end = -2
     if end < -1:
-        raise ValueError(f"{PATH} holds {data!r}, not a block of ids")
+        raise ValueError(f"{PATH} contains {data!r}, which is not a block of producer IDs")
     return end + 1

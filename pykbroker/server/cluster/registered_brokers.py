@@ -1,7 +1,7 @@
-"""Reading who is registered, below /brokers/ids.
+"""Reading the broker registrations in /brokers/ids.
 
-A registration that cannot be read any more says nothing about its broker, which goes on as it was known. Whose it is writes
-it anew, so that a broker that has never heard of this one, and one that starts, know it as well.
+If a known registration becomes unreadable, the broker keeps its last known state. Its owner rewrites it, so that
+brokers which never saw the original can read it too.
 """
 
 from __future__ import annotations
@@ -20,7 +20,12 @@ from zk.store import Store
 
 
 class RegisteredBrokers:
-    """As one broker reads them. broker_id: its own. counted: who is there, given who is registered (absent_brokers.py)."""
+    """One broker's reader of the registrations.
+
+    Args:
+        with_awaited: Adds the brokers that count as present without being registered
+            (server/controller/absent_brokers.py).
+    """
 
     def __init__(
         self,
@@ -34,16 +39,18 @@ class RegisteredBrokers:
         self._store = store
         self._clock = clock
         self._unreadable = unreadable
-        self._counted = counted
+        self._with_awaited = counted
 
     async def read(
         self,
         known: Mapping[int, BrokerImage] = NOTHING,
         watch: Callable[[WatchEvent], object] | None = None,
     ) -> dict[int, BrokerImage]:
-        """All brokers that are there. known: as they were. watch: told when there are others, or one registers anew.
+        """Return all live brokers.
 
-        Raises: ZkError.
+        Args:
+            known: The previous result.
+            watch: Called when the set of brokers or a registration changes.
         """
         names, _ = await self._store.children(znodes.BROKER_IDS, watch)
 
@@ -51,11 +58,11 @@ class RegisteredBrokers:
             try:
                 return await self._broker(znodes.parse_broker_id(name), known, watch)
             except znodes.MalformedZnode as error:
-                self._unreadable.tell(error, "it counts as no broker; delete it if it is none")
+                self._unreadable.tell(error, "ignoring this registration; delete it if it is not a broker's")
                 return None
 
         brokers = [each for each in await each_of(names, read) if each is not None]
-        return self._counted({each.id: each for each in brokers})
+        return self._with_awaited({each.id: each for each in brokers})
 
     async def _broker(
         self,
@@ -63,7 +70,7 @@ class RegisteredBrokers:
         known: Mapping[int, BrokerImage],
         watch: Callable[[WatchEvent], object] | None,
     ) -> BrokerImage | None:
-        """None: it is not there any more, or is just being written. Raises: MalformedZnode."""
+        """Read one registration. Return None if it is gone or not yet fully written."""
         path = znodes.broker_path(broker_id)
         try:
             data, stat = await self._store.get(path, watch)
@@ -75,14 +82,14 @@ class RegisteredBrokers:
         try:
             return parse_broker(broker_id, data, stat.czxid)
         except znodes.MalformedZnode as error:
-            self._unreadable.tell(error, "the broker stays as it was known, and writes it anew")
+            self._unreadable.tell(error, "keeping the previous registration until its broker rewrites it")
         if broker_id == self._broker_id:
-            await self._write_anew(before, stat.version)
+            await self._rewrite(before, stat.version)
         return before
 
-    async def _write_anew(self, broker: BrokerImage, version: int) -> None:
+    async def _rewrite(self, broker: BrokerImage, version: int) -> None:
         data = format_broker(broker, self._clock.now_ms())
         try:
             await self._store.set(znodes.broker_path(broker.id), data, version)
         except (NoNode, BadVersion):
-            return  # somebody else has done something about it
+            return  # Another client has already changed it.

@@ -1,13 +1,14 @@
-"""The znode that says since when the znodes count, and whose logs have spoken of the time before (restore_from_logs.py).
+"""The znode that tracks a metadata recovery (server/znode_recovery/restore_from_logs.py).
 
     /brokers/witnesses    {"version":1,"losses":1,"brokers":[1],"finders":[2]}
 
-    losses      there were so far: what tells these znodes from those in whose place they are (log/znodes_copy.py)
-    brokers     have spoken
-    finders     have found out themselves that the znodes are lost or older, and are still speaking
+    losses      how often the metadata was lost so far, which distinguishes it from the metadata that it replaced
+    brokers     the brokers that have finished reporting their logs
+    finders     the brokers that detected the loss themselves, and are still reporting
 
-Every other broker is to speak at its next start, and one that was killed while it spoke is to do so again. So it is there
-before the first thing that a loss has a broker write: in a transaction with the cluster's id if that is lost
+The znode's czxid marks the start of the recovery: anything that was written later is trusted. Every broker that is not
+in `brokers` must report its logs at its next startup, including one that was killed while reporting. So the znode must
+exist before anything else is written after a loss. If the cluster ID is lost, both are created in one transaction
 (broker_registration.py).
 """
 
@@ -31,7 +32,7 @@ WITNESSES = "/brokers/witnesses"
 
 
 class RestoreProgress(NamedTuple):
-    """What the znode says."""
+    """The content of /brokers/witnesses."""
 
     brokers: frozenset[int] = frozenset()
     finders: frozenset[int] = frozenset()
@@ -43,7 +44,7 @@ class RestoreProgress(NamedTuple):
 
 
 async def find(store: Store) -> tuple[RestoreProgress, Stat | None]:
-    """Without a Stat there was no loss, and nobody is asked. Raises: ZkError."""
+    """Read the progress. The Stat is None if the metadata was never lost."""
     try:
         data, stat = await store.get(WITNESSES)
     except NoNode:
@@ -57,40 +58,45 @@ def _parse(data: bytes | None) -> RestoreProgress:
         brokers, finders = (frozenset(broker_ids(value.get(name, ()))) for name in ("brokers", "finders"))
         return RestoreProgress(brokers, finders, number(value.get("losses", 0)))
     except (MalformedZnode, TypeError, ValueError):
-        return RestoreProgress()  # so all speak once more
+        return RestoreProgress()  # All brokers then report again.
 
 
-def begin_if_older(noted: Count, cluster_id: str | None, broker_id: int, database: Database) -> None:
-    """The first thing that is written to a broker's own znodes, if they are older than it has noted beside its logs: what a
-    start writes makes their count larger, and starts that fail would make them seem to be the latest in the end.
+def begin_if_older(local_count: Count, cluster_id: str | None, broker_id: int, database: Database) -> None:
+    """Start a recovery if an embedded store is older than the change count in the log directories.
 
-    cluster_id: of the logs. Raises: StorageError.
+    This must be the store's first write. Every startup raises the store's count, so repeated failed startups would
+    eventually make outdated metadata look current. `cluster_id` is that of the log directories.
     """
     nodes = database.tree.nodes
     if cluster_id is None or CLUSTER_ID not in nodes:
-        return  # `broker_registration.prepare` begins it, if there was a loss
+        return  # `broker_registration.prepare_cluster` starts the recovery, if there was a loss.
     with suppress(MalformedZnode):
         if parse_cluster_id(nodes[CLUSTER_ID].data) != cluster_id:
-            return  # and the broker will not start
+            return  # Startup will fail.
     node = nodes.get(WITNESSES)
-    found = RestoreProgress() if node is None else _parse(node.data)
-    if noted.kind != TRANSACTIONS or noted.order <= (found.losses, database.found_zxid):
+    progress_in_store = RestoreProgress() if node is None else _parse(node.data)
+    if local_count.kind != TRANSACTIONS or local_count.order <= (
+        progress_in_store.losses,
+        database.found_zxid,
+    ):
         return
     stat = None if node is None else database.tree.stat(WITNESSES, node)
-    progress = RestoreProgress(finders=frozenset({broker_id}), losses=max(found.losses, noted.losses) + 1)
+    progress = RestoreProgress(
+        finders=frozenset({broker_id}), losses=max(progress_in_store.losses, local_count.losses) + 1
+    )
     database.submit(Multi(tuple(beginning(stat, progress))), 0)
 
 
 async def begin(store: Store, broker_id: int) -> None:
-    """That broker has found another loss, and may be the first one. Raises: ZkError."""
-    former, stat = await find(store)
-    if stat is not None and broker_id not in former.brokers:
+    """Start a recovery for a loss that this broker has detected, unless one is already waiting for its report."""
+    previous, stat = await find(store)
+    if stat is not None and broker_id not in previous.brokers:
         return
-    with suppress(MultiError):  # another one was faster
-        await store.multi(beginning(stat, RestoreProgress(losses=former.losses + 1)))
+    with suppress(MultiError):  # Another broker was faster.
+        await store.multi(beginning(stat, RestoreProgress(losses=previous.losses + 1)))
 
 
-def beginning(former: Stat | None, progress: RestoreProgress) -> list[Step]:
-    """Has every broker speak from now on. former: of the znode that is there from an earlier loss."""
-    steps: list[Step] = [] if former is None else [Delete(WITNESSES, former.version)]
+def beginning(previous: Stat | None, progress: RestoreProgress) -> list[Step]:
+    """Return the steps that start a recovery. `previous` is the Stat of the znode from an earlier loss, if any."""
+    steps: list[Step] = [] if previous is None else [Delete(WITNESSES, previous.version)]
     return [*steps, Create(WITNESSES, progress.format())]

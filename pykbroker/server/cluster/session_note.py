@@ -1,9 +1,9 @@
-"""The note of a broker's session with ZooKeeper, beside its data: who is started after a kill ends that session by it.
+"""The file in which a broker saves its metadata store session, so that the run after a kill can close that session.
 
-A copy of the data, of a cloned machine say, has a copy of the note, and the session in it belongs to a broker that lives. So
-the note also says which process wrote it, and where: on which machine, since which start of it, and in which directory.
-Where that process still runs, or the place is another one, nobody ends the session: it goes when its broker does. A clone
-has the id of its machine, but was started at another time; and what runs in another container is not to be seen.
+A copy of the data directory, such as on a cloned machine, includes this file, and the session in it belongs to a
+running broker. So the file also identifies its writer: the process, the machine, the boot and the directory. If that
+process still runs, or the file is now somewhere else, the session is left alone. The boot matters because a clone has
+the same machine ID, and because processes in another container are invisible.
 """
 
 from __future__ import annotations
@@ -16,13 +16,18 @@ from pykbroker.machine.files import Files
 from zk.link import Ticket
 
 MACHINE_ID = "/etc/machine-id"
-START = 19  # where the time of a process's start stands behind its name, in /proc/PID/stat
-ENDED = ("Z", "X")  # states of processes that nobody has taken leave of
+START_TIME_FIELD = 19  # the index of the start time among the fields after the name in /proc/PID/stat
+EXITED_STATES = ("Z", "X")  # zombie and dead
 UNKNOWN = "-"
 
 
 class SessionNote(NamedTuple):
-    """process: id and start, machine: id, place: see `place_of`; UNKNOWN where the system does not tell."""
+    """A session and the writer of its file. A field is UNKNOWN if the operating system does not provide it.
+
+    Attributes:
+        process: See `process_identity`.
+        location: See `location_of`.
+    """
 
     ticket: Ticket
     process: str = UNKNOWN
@@ -30,22 +35,24 @@ class SessionNote(NamedTuple):
     place: str = UNKNOWN
 
     def is_anothers(self, files: Files, path: str) -> bool:
-        """Whether the session may belong to a broker that lives. path: of the note."""
-        for noted, here in ((self.machine, machine_id(files)), (self.place, place_of(files, path))):
-            if UNKNOWN not in (noted, here) and noted != here:
+        """Return whether the session, which was read from `path`, may belong to a running broker."""
+        for saved, current in ((self.machine, machine_id(files)), (self.place, location_of(files, path))):
+            if UNKNOWN not in (saved, current) and saved != current:
                 return True
-        return self.process != UNKNOWN and process_of(files, self.process.partition(":")[0]) == self.process
+        return (
+            self.process != UNKNOWN
+            and process_identity(files, self.process.partition(":")[0]) == self.process
+        )
 
 
 def write_note(files: Files, path: str, ticket: Ticket) -> None:
-    """Raises: OSError."""
-    written_by = process_of(files, "self"), machine_id(files), place_of(files, path)
+    written_by = process_identity(files, "self"), machine_id(files), location_of(files, path)
     fields = f"{ticket.session_id:x}", ticket.password.hex(), *written_by
     files.atomic_write(path, f"{' '.join(fields)}\n".encode(), durable=False)
 
 
 def read_note(files: Files, path: str) -> SessionNote | None:
-    """None: the last run has ended cleanly, or its note cannot be read."""
+    """Read the saved session. Return None if the last run shut down cleanly or the file is unreadable."""
     try:
         session_id, password, *writer = files.read(path).decode().split()
         return SessionNote(Ticket(int(session_id, 16), bytes.fromhex(password)), *writer[:3])
@@ -53,12 +60,12 @@ def read_note(files: Files, path: str) -> SessionNote | None:
         return None
 
 
-def process_of(files: Files, number: str) -> str:
-    """PID:START of a process that runs, since numbers are used again; UNKNOWN of one that has ended."""
+def process_identity(files: Files, pid_or_self: str) -> str:
+    """Return PID:START_TIME for a running process, because PIDs are reused, and UNKNOWN for one that has exited."""
     try:
-        pid, _, rest = files.read(f"/proc/{number}/stat").decode(errors="replace").partition(" ")
+        pid, _, rest = files.read(f"/proc/{pid_or_self}/stat").decode(errors="replace").partition(" ")
         fields = rest.rpartition(")")[2].split()
-        return UNKNOWN if fields[0] in ENDED else f"{pid}:{fields[START]}"
+        return UNKNOWN if fields[0] in EXITED_STATES else f"{pid}:{fields[START_TIME_FIELD]}"
     except (OSError, IndexError):
         return UNKNOWN
 
@@ -70,8 +77,8 @@ def machine_id(files: Files) -> str:
         return UNKNOWN
 
 
-def place_of(files: Files, path: str) -> str:
-    """This start of the machine, and the directory that the note is in."""
+def location_of(files: Files, path: str) -> str:
+    """Identify the current boot and the directory that contains `path`."""
     try:
         return f"{boot_id(files)}:{files.identity(os.path.dirname(path))}".replace(" ", "")
     except OSError:

@@ -1,4 +1,4 @@
-"""Which resources have ACLs in the znodes."""
+"""Listing the resource patterns that have ACLs in the metadata store."""
 
 from __future__ import annotations
 
@@ -11,9 +11,8 @@ from zk.store import Store
 
 
 async def patterns_with_acls(store: Store) -> set[Pattern]:
-    """Raises: ZkError."""
-    places = [(int(kind), form) for kind in Kind for form in (LITERAL, PREFIXED)]
-    names = await each_of(places, lambda place: children(store, kind_path(*place)))
+    kinds = [(int(kind), form) for kind in Kind for form in (LITERAL, PREFIXED)]
+    names = await each_of(kinds, lambda key: children(store, kind_path(*key)))
     return {
-        Pattern(kind, name, form) for (kind, form), found in zip(places, names, strict=True) for name in found
+        Pattern(kind, name, form) for (kind, form), found in zip(kinds, names, strict=True) for name in found
     }

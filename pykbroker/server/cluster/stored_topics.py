@@ -1,14 +1,15 @@
-"""Reading topics: the znode of each, its settings, and the states of its partitions.
+"""Reading topics from the store: their assignments, configs and partition states.
 
-All of it is asked for together, first what concerns whole topics and then the states, so that the time that it takes does
-not grow with the way to the znodes (pipelined.py).
+The reads are pipelined in two rounds, first the topics and then the states, so that the time depends little on the
+store's latency (pipelined.py).
 
-**What cannot be read.** Nothing is taken for deleted because it cannot be read. Of a topic that this broker knows, what is
-unreadable stays as it was, and a controller writes it anew. Otherwise:
+Unreadable data is never treated as deleted. If this broker knows the topic, it keeps the last known value, and the
+controller rewrites the znode. Otherwise the result depends on what is unreadable:
 
-    the topic's znode       the topic counts as unreadable: it is in no image, nobody may create it, its logs stay
-    a partition's state     nobody knows who is in sync: as if all had lost their logs, the latest leads (log_comparison.py)
-    the topic's settings    of its records nothing is deleted (config/stored.py)
+    the topic's znode      The topic is in no image and cannot be created. Its logs are kept.
+    a partition's state    The ISR is unknown, so the replica with the most complete log leads, as if all had lost
+                           their logs (server/controller/log_comparison.py).
+    the topic's config     No records are deleted (config/stored.py).
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from zk.store import Store
 
 
 class StoredState(NamedTuple):
-    """written: the transaction that did it. is_odd: it cannot be read, and this is what was known."""
+    """A partition state and the zxid that wrote it. If the znode `is_malformed`, this is the last known state."""
 
     partition: PartitionImage
     written: int
@@ -36,7 +37,7 @@ class StoredState(NamedTuple):
 
 
 class StoredTopic(NamedTuple):
-    """A topic as it stands there. states: of its partitions in their order; None: there is none."""
+    """A topic as stored. `states` is indexed by partition, and has None for a partition without a state."""
 
     name: str
     assignment: znodes.Assignment
@@ -45,7 +46,12 @@ class StoredTopic(NamedTuple):
 
 
 class TopicsReader:
-    """known: the cluster as this broker knows it. is_current: nobody else can have changed it since."""
+    """A reader of topics.
+
+    Args:
+        known: This broker's last image, the fallback for unreadable znodes.
+        is_current: No other broker can have changed the metadata since that image.
+    """
 
     def __init__(
         self, store: Store, unreadable: UnreadableZnodes, known: ClusterImage, is_current: bool
@@ -56,15 +62,15 @@ class TopicsReader:
         self._is_current = is_current
 
     async def read(self, names: Sequence[str]) -> list[StoredTopic | str]:
-        """These topics; instead of one that cannot be read, its name. One that is not there is left out. Raises: ZkError."""
+        """Read these topics. An unreadable topic is returned as its name, and a missing one is omitted."""
         topics = [each for each in await each_of(names, self._topic) if each is not None]
-        places = [
+        partitions = [
             (topic, index)
             for topic in topics
             if isinstance(topic, StoredTopic)
             for index in range(len(topic.assignment.replicas))
         ]
-        states = iter(await each_of(places, self._state))
+        states = iter(await each_of(partitions, self._state))
         return [
             topic._replace(states=[next(states) for _ in topic.assignment.replicas])
             if isinstance(topic, StoredTopic)
@@ -86,10 +92,10 @@ class TopicsReader:
             known = self.known.topics.get(name)
             if known is None:
                 self._unreadable.tell(
-                    error, "the topic is passed over and its logs stay; mend that znode or delete it"
+                    error, "ignoring the topic and keeping its logs; fix or delete that znode"
                 )
                 return name
-            self._unreadable.tell(error, "the topic stays as it was, and the controller writes it anew")
+            self._unreadable.tell(error, "keeping the previous assignment until the controller rewrites it")
             assignment = assignment_of(known)
         return StoredTopic(name, assignment, await self.config(name))
 
@@ -99,13 +105,13 @@ class TopicsReader:
         except znodes.MalformedZnode as error:
             known = self.known.topics.get(name)
             if known is not None:
-                self._unreadable.tell(error, "what is set on the topic stays as it was; set it anew")
+                self._unreadable.tell(error, "keeping the topic's previous config; set it again")
                 return known.config
-            self._unreadable.tell(error, "until it is set anew, no record of the topic is deleted")
+            self._unreadable.tell(error, "retention is disabled for the topic until its config is set again")
             return KEEPS_ALL
 
-    async def _state(self, place: tuple[StoredTopic, int]) -> StoredState | None:
-        topic, index = place
+    async def _state(self, key: tuple[StoredTopic, int]) -> StoredState | None:
+        topic, index = key
         try:
             data, stat = await self._store.get(znodes.state_path(topic.name, index))
         except NoNode:
@@ -114,23 +120,29 @@ class TopicsReader:
             partition = znodes.parse_state(topic.name, index, data, stat.version, topic.assignment)
             return StoredState(partition, stat.mzxid)
         except znodes.MalformedZnode as error:
-            return StoredState(self._odd_state(topic, index, stat.version, error), stat.mzxid, is_odd=True)
+            return StoredState(
+                self._fallback_state(topic, index, stat.version, error), stat.mzxid, is_odd=True
+            )
 
-    def _odd_state(
+    def _fallback_state(
         self, topic: StoredTopic, index: int, version: int, error: znodes.MalformedZnode
     ) -> PartitionImage:
-        """What is known of the partition."""
+        """Return the state to use in place of an unreadable one."""
         assignment = topic.assignment
         replicas = assignment.replicas[index]
-        was = self.known.partition(topic.name, index)
-        if was is not None and self.known.topics[topic.name].topic_id != assignment.topic_id:
-            was = None
-        if was is not None and (self._is_current or version == was.partition_epoch + 1):
-            self._unreadable.tell(error, "the partition stays as it was, and the controller writes it anew")
+        previous = self.known.partition(topic.name, index)
+        if previous is not None and self.known.topics[topic.name].topic_id != assignment.topic_id:
+            previous = None
+        if previous is not None and (self._is_current or version == previous.partition_epoch + 1):
+            self._unreadable.tell(
+                error, "keeping the previous partition state until the controller rewrites it"
+            )
         else:
-            self._unreadable.tell(error, "the replica whose log goes on furthest leads the partition")
-            was = PartitionImage(index, NO_LEADER, 0, replicas, replicas, lost=dict.fromkeys(replicas, 0))
-        return was._replace(
+            self._unreadable.tell(error, "the replica with the most complete log will become the leader")
+            previous = PartitionImage(
+                index, NO_LEADER, 0, replicas, replicas, lost=dict.fromkeys(replicas, 0)
+            )
+        return previous._replace(
             replicas=replicas,
             partition_epoch=version,
             adding=assignment.adding.get(index, ()),
@@ -139,7 +151,7 @@ class TopicsReader:
 
 
 def assignment_of(topic: TopicImage) -> znodes.Assignment:
-    """What the topic's znode said. version: 0, so that it is written anew."""
+    """Rebuild a topic's assignment from its image, with version 0 so that the controller rewrites the znode."""
     return znodes.Assignment(
         topic.topic_id,
         tuple(each.replicas for each in topic.partitions),
@@ -150,9 +162,10 @@ def assignment_of(topic: TopicImage) -> znodes.Assignment:
 
 
 async def entity_config(store: Store, entity: str) -> tuple[dict[str, str], int | None]:
-    """What is set on an entity ("topics/orders"), as far as it can be read, and the znode's version; None: there is none.
+    """Read the valid settings of an entity such as "topics/orders", and its znode's version (None if there is no
+    znode).
 
-    Raises: ZkError, znodes.MalformedZnode.
+    Raise MalformedZnode if the znode is unreadable.
     """
     path = znodes.config_path(entity)
     try:
@@ -165,7 +178,7 @@ async def entity_config(store: Store, entity: str) -> tuple[dict[str, str], int 
     kind = entity.partition("/")[0]
     if kind == "topics":
         config = readable(path, TOPIC, config)
-    elif kind == "groups":  # what a broker can use depends on how it was started (config.dynamic)
+    elif kind == "groups":  # Broker settings depend on the static config, so config.dynamic checks them.
         from pykbroker.config.group import GROUP
 
         config = readable(path, GROUP, config)
@@ -173,9 +186,9 @@ async def entity_config(store: Store, entity: str) -> tuple[dict[str, str], int 
 
 
 async def topic_configs(store: Store, topics: Iterable[str]) -> dict[str, Mapping[str, str]]:
-    """What is set on each of these topics now, as far as it can be read. Raises: ZkError."""
+    """Read the current configs of these topics."""
     names = list(topics)
-    if names:  # who tells of a topic may have another server, which knows more than this broker's
+    if names:  # The controller may be connected to a server that is ahead of this broker's.
         await store.sync(znodes.BROKER_TOPICS)
     reader = TopicsReader(store, UnreadableZnodes(), ClusterImage(), is_current=False)
     return dict(zip(names, await each_of(names, reader.config), strict=True))

@@ -1,15 +1,15 @@
-"""The deletion of topics: it is over when no broker has a log of them any more.
+"""Topic deletion, which is complete when no broker has a log of the topic.
 
-    marked    the topic's name stands in /admin/delete_topics: it is in no image, and brokers that live delete their logs
-    waiting   a broker with a replica is away, or has not answered yet. Mark and topic stay in the store, as with Kafka, so
-              that whoever is the controller when the broker is back has it delete the log
-    over      the topic's znodes go, and the mark last
+    marked     The name is in /admin/delete_topics. The topic is in no image, and live brokers delete their logs.
+    waiting    A broker with a replica is offline or has not responded. As in Kafka, the marker and the topic stay in
+               the store, so that any later controller tells the broker to delete its log.
+    complete   The topic's znodes are removed, and the marker last.
 
-Otherwise the log would lie there for good. It would also be in the way: a broker of Apache Kafka that finds a log of another
-topic of the same name refuses to hold the new one.
+Without the wait, the log would stay forever. It would also block a new topic of the same name on an Apache Kafka
+broker.
 
-Kafka's controller creates no topic of that name before the broker is back. This one does so at once: what is still to be
-deleted is noted at /admin/deleted_logs/ID then, and the znodes make room. Kafka counterpart: TopicDeletionManager.
+Kafka's controller does not recreate a topic of that name until the broker is back. This one does: it moves the list of
+remaining logs to /admin/deleted_logs/ID, and removes the topic's znodes. Kafka counterpart: TopicDeletionManager.
 """
 
 from __future__ import annotations
@@ -37,70 +37,73 @@ RETRY_S = 1.0
 
 
 class DeletedLogs(Protocol):
-    """This broker's logs, as far as deletions need them. (server/partitions/replicas.py)"""
+    """The operations on this broker's logs that deletion needs (server/partitions/replicas.py)."""
 
     async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
-        """Of a topic whose deletion has begun."""
+        """Delete the local logs of a topic that is marked for deletion."""
 
     async def sync_names(self) -> None:
-        """Returns when deleted logs stay so through a power cut. Raises: OSError."""
+        """Wait until the deletions would survive a power failure, or raise OSError."""
 
 
 class TopicDeletions:
-    """Of the controller; all but `heard` and `run` only within the writer's `change`.
+    """The controller's topic deletions. Except for `on_logs_deleted` and `run`, call the methods within `change`.
 
-    remains: names of deleted topics whose znodes could not be removed yet.
+    Attributes:
+        unremoved: The names of deleted topics whose znodes could not be removed yet.
     """
 
     def __init__(self, writer: ClusterWriter, logs: DeletedLogs) -> None:
         self._writer = writer
         self._logs = logs
         self.remains: frozenset[str] = frozenset()
-        self._done: set[tuple[int, bytes]] = set()  # brokers that have deleted their logs of a topic
-        self._news = trio.Event()
+        self._done: set[tuple[int, bytes]] = set()  # (broker, topic ID) for the logs that are deleted
+        self._wakeup = trio.Event()
 
     async def begin(self, names: Collection[str], are_marked: bool = False) -> None:
-        """Delete these topics. are_marked: they stand in /admin/delete_topics already.
+        """Start to delete these topics. `are_marked` means that they are already in /admin/delete_topics.
 
-        Raises: ApiError as `ClusterWriter.commit`; some of them may be gone then.
+        Raise ApiError as `ClusterWriter.commit` does. Some of the topics may be deleted even then.
         """
         with trio.CancelScope(shield=True):
             if not are_marked:
                 marks: list[list[Step]] = [[Create(znodes.delete_topic_path(name))] for name in names]
                 await self._writer.write_or_tell(marks)
             image = self._writer.image
-            begun = [image_loading.deletion_of(image.topics[name]) for name in names if name in image.topics]
-            elsewhere = {
-                each.topic_id: each for each in begun if each.holders.keys() != {image.controller_id}
+            started = [
+                image_loading.deletion_of(image.topics[name]) for name in names if name in image.topics
+            ]
+            with_remote_logs = {
+                each.topic_id: each for each in started if each.holders.keys() != {image.controller_id}
             }
-            for each in begun:
+            for each in started:
                 await self._logs.delete_logs(each.name, each.holders.get(image.controller_id, ()))
-            deleted = {**image.deleted, **elsewhere}
+            deleted = {**image.deleted, **with_remote_logs}
             self._writer.hear(image.without_topics(names)._replace(deleted=deleted))
             await self.end({*names} - {each.name for each in deleted.values() if not each.is_replaced})
 
     def heard(self, broker_id: int, topics: Iterable[bytes]) -> None:
-        """That broker has deleted its logs of these topics."""
+        """Record that a broker has deleted its logs of these topics."""
         self._done.update((broker_id, each) for each in topics)
-        self._news.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
-        """Ends what can be ended, until cancelled."""
+        """Complete deletions as brokers confirm them, until cancelled."""
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
+            await self._wakeup.wait()
+            self._wakeup = trio.Event()
             try:
                 async with self._writer.change():
                     await self.end()
             except ApiError as error:
-                logger.debug("deletions cannot be ended now: %s", error)
-                self._news.set()
+                logger.debug("Failed to complete topic deletions; retrying: %s", error)
+                self._wakeup.set()
                 await trio.sleep(RETRY_S)
 
     async def end(self, names: Collection[str] = ()) -> None:
-        """Remove what is left of topics that no other broker has a log of. names: marked ones of which nothing is known."""
+        """Remove the znodes of deleted topics that have no logs left. `names` are marked topics that are in no image."""
         image = self._writer.image
-        over: list[DeletedTopic] = []
+        completed: list[DeletedTopic] = []
         waiting: dict[bytes, DeletedTopic] = {}
         for topic_id, topic in image.deleted.items():
             holders = {
@@ -111,25 +114,27 @@ class TopicDeletions:
             if holders:
                 waiting[topic_id] = topic._replace(holders=holders)
             else:
-                over.append(topic)
+                completed.append(topic)
         if waiting != image.deleted:
             self._writer.hear(image._replace(deleted=waiting))
-        if not (over or names):
+        if not (completed or names):
             return
-        if await self._clear_away([*names, *(each.name for each in over if not each.is_replaced)], over):
+        if await self._remove_znodes(
+            [*names, *(each.name for each in completed if not each.is_replaced)], completed
+        ):
             self._done = {(broker_id, each) for broker_id, each in self._done if each in waiting}
 
-    async def _clear_away(self, names: Collection[str], over: Collection[DeletedTopic]) -> bool:
-        """False if it failed, which is nobody's loss: the next change tries again."""
+    async def _remove_znodes(self, names: Collection[str], completed: Collection[DeletedTopic]) -> bool:
+        """Remove the znodes, and return whether that succeeded. After a failure, the next change tries again."""
         try:
-            await self._logs.sync_names()  # logs that came back later would be strangers'
+            await self._logs.sync_names()  # A log that reappeared after a power failure would be a stray.
             store = self._writer.store
-            notes = [znodes.deleted_logs_path(each.topic_id) for each in over if each.is_replaced]
-            noted = zip(notes, await each_of(notes, store.exists), strict=True)
+            records = [znodes.deleted_logs_path(each.topic_id) for each in completed if each.is_replaced]
+            existing = zip(records, await each_of(records, store.exists), strict=True)
             await self._writer.write(
                 [
                     *await image_loading.removals(store, [*names]),
-                    *[[Delete(path)] for path, stat in noted if stat is not None],
+                    *[[Delete(path)] for path, stat in existing if stat is not None],
                 ]
             )
             self.remains = frozenset()
@@ -137,11 +142,13 @@ class TopicDeletions:
         except (ZkError, OSError) as error:
             self._writer.is_behind = True
             self.remains = frozenset(names)
-            logger.warning("%d deleted topics are still in the store: %s", len(over), error)
+            logger.warning(
+                "Failed to remove %d deleted topics from the metadata store: %s", len(completed), error
+            )
             return False
 
     async def make_room(self, names: Collection[str]) -> ClusterImage:
-        """Let others have the names of topics whose deletion is not over; the image then. Raises: ApiError, ZkError."""
+        """Free the names of topics whose deletion is still waiting, and return the new image."""
         image, store = self._writer.image, self._writer.store
         waiting = [each for each in image.deleted.values() if each.name in names and not each.is_replaced]
         if not waiting:
@@ -151,10 +158,10 @@ class TopicDeletions:
         )
         removals = await image_loading.removals(store, [each.name for each in waiting])
         paths = [znodes.deleted_logs_path(each.topic_id) for each in waiting]
-        notes = await each_of(paths, store.exists)
-        for topic, path, note, removal in zip(waiting, paths, notes, removals, strict=True):
-            noted: list[Step] = [] if note else [Create(path, znodes.format_deleted(topic))]
-            groups.append([*noted, *removal])
+        records = await each_of(paths, store.exists)
+        for topic, path, record, removal in zip(waiting, paths, records, removals, strict=True):
+            record_steps: list[Step] = [] if record else [Create(path, znodes.format_deleted(topic))]
+            groups.append([*record_steps, *removal])
         with trio.CancelScope(shield=True):
             await self._writer.write_or_tell(groups)
             replaced = {each.topic_id: each._replace(is_replaced=True) for each in waiting}

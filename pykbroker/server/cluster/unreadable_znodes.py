@@ -1,6 +1,6 @@
-"""What stands in the znodes and cannot be read: it is told, once for each content, and passed over.
+"""Logging of unreadable znodes, once for each distinct content.
 
-The znodes are read again and again, and a line each time would hide all others.
+The metadata is read repeatedly, and an error for every read would flood the log.
 """
 
 from __future__ import annotations
@@ -10,20 +10,20 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-MOST_REMEMBERED = 10_000
+MAX_TRACKED_PATHS = 10_000
 
 
 class UnreadableZnodes:
-    """Of one broker."""
-
     def __init__(self) -> None:
-        self._told: dict[str, int] = {}  # by path: hash of what stood there
+        self._logged: dict[str, int] = {}  # the hash of the logged content, by path
 
     def tell(self, error: MalformedZnode, consequence: str) -> None:
-        """consequence: what follows from it, and what a person can do."""
-        held = hash(error.data)
-        if self._told.pop(error.path, None) != held:
+        """Log the error unless it was logged before. `consequence` says what the broker does and what the operator can
+        do.
+        """
+        content_hash = hash(error.data)
+        if self._logged.pop(error.path, None) != content_hash:
             logger.error("%s; %s", error, consequence)
-        if len(self._told) >= MOST_REMEMBERED:
-            del self._told[next(iter(self._told))]
-        self._told[error.path] = held
+        if len(self._logged) >= MAX_TRACKED_PATHS:
+            del self._logged[next(iter(self._logged))]
+        self._logged[error.path] = content_hash

@@ -1,4 +1,4 @@
-"""Waiting for a change in the store."""
+"""Helpers for watching the metadata store."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RETRY_S = 0.5
 
 
 class OneChange:
-    """A watch that somebody waits for."""
+    """A one-shot watch callback that a task can wait for."""
 
     def __init__(self) -> None:
         self._event = trio.Event()
@@ -33,10 +33,11 @@ class OneChange:
 
 
 async def take_each(
-    store: Store, directory: str, take: Callable[[str, bytes | None], Awaitable[object]]
+    store: Store, directory: str, handle: Callable[[str, bytes | None], Awaitable[object]]
 ) -> None:
-    """Have `take` get path and data of all that comes to stand below a directory, until cancelled. What is taken goes, as
-    does what cannot be read; what fails for another reason is tried again.
+    """Pass the path and data of each child of `directory` to `handle`, and then delete the child. Run until cancelled.
+
+    A malformed child is deleted too. After any other failure, the child is retried.
     """
     while True:
         changed = OneChange()
@@ -46,12 +47,12 @@ async def take_each(
                 with suppress(NoNode):
                     data, _ = await store.get(path)
                     try:
-                        await take(path, data)
+                        await handle(path, data)
                     except MalformedZnode as error:
-                        logger.warning("a notification is passed over: %s", error)
+                        logger.warning("Skipping a malformed notification: %s", error)
                     await store.delete(path)
         except (ZkError, ApiError) as error:
-            logger.debug("%s cannot be taken in now: %s", directory, error)
+            logger.debug("Failed to process %s; retrying: %s", directory, error)
             await trio.sleep(RETRY_S)
             continue
         await changed.wait()

@@ -1,4 +1,4 @@
-"""To listen on an address, or to say why that cannot be and what mends it."""
+"""Binding listening sockets, with errors that give the cause and the fix."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LAST_SYSTEM_PORT = 1023
 
 
 def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> ListeningSocket:
-    """Listens on one address of `listeners`. Raises: StartError with the fix."""
+    """Listen on one address of `listeners`, or raise StartError."""
     try:
         return network.listen(
             address.host,
@@ -34,7 +34,7 @@ def bind(network: Network, address: ListenerAddress, config: BrokerConfig) -> Li
 
 
 def bind_option(network: Network, option: str, text: str) -> ListeningSocket:
-    """Listens on the HOST:PORT that an option gives. Raises: ConfigError, StartError."""
+    """Listen on the HOST:PORT of a command-line option, or raise StartError."""
     try:
         host, port = address_of(text)
     except ValueError as error:
@@ -46,15 +46,15 @@ def bind_option(network: Network, option: str, text: str) -> ListeningSocket:
 
 
 def why_not(error: OSError, port: int) -> str:
-    """Cause and fix of a failed bind."""
+    """Return the cause of a failed bind and its fix."""
     if error.errno == errno.EADDRINUSE:
         return f"port {port} is in use; stop the other program or give another port (0 picks one)"
     if error.errno == errno.EADDRNOTAVAIL:
         return "this machine has no such address; give one of its own, or 0.0.0.0 for all"
     if error.errno == errno.EACCES and port > LAST_SYSTEM_PORT:
         return (
-            f"the system does not give port {port}: another program has it for itself, or it is kept "
-            "(`netsh interface ipv4 show excludedportrange tcp` tells it on Windows); give another port"
+            f"port {port} is reserved by the system or by another program (on Windows, see "
+            "`netsh interface ipv4 show excludedportrange tcp`); give another port"
         )
     if error.errno == errno.EACCES:
         return f"no permission for port {port}; give one above {LAST_SYSTEM_PORT}"

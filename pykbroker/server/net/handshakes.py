@@ -1,9 +1,9 @@
-"""The TLS handshakes of one listener: from a connection that was accepted to one that may ask.
+"""The TLS handshakes of one listener. Kafka counterpart: the handshake in SslTransportLayer.
 
-Until a client's first word a handshake is a socket and a line in a table. Then it is a task, and what OpenSSL needs, about
-50 KiB; of these there are MOST_AT_ONCE, and the next ones have to wait for their turn. Whoever keeps a handshake waiting for
-longer than GRACE_MS gives way to them; who waits for this broker does not. What is to be computed is done in worker threads
-(machine/together.py), so that a burst of handshakes holds up neither the loop nor the disks.
+Until a client sends its first bytes, it costs only a socket and a table entry. A handshake then needs a task and about
+50 KiB in OpenSSL, so at most MAX_CONCURRENT run at once and the others queue. While there is a queue, a client that
+stalls for longer than GRACE_MS is disconnected; time spent waiting for this broker does not count. The cryptography
+runs in worker threads (machine/together.py), so a burst of handshakes blocks neither the event loop nor disk I/O.
 """
 
 from __future__ import annotations
@@ -31,24 +31,28 @@ from wire.framing import foreign_protocol
 logger = get_logger(__name__)
 
 MOST_AT_ONCE = 1024
-GRACE_MS = 500  # a client on the other side of the world answers in 300
-FIRST_BYTES = 2048  # that are read of who may have to wait; a client's greeting has some hundred
-LINES_OF_ONE_HOST = 10
+GRACE_MS = 500  # A client on the other side of the world responds within 300 ms.
+FIRST_BYTES = 2048  # read before a client queues; a ClientHello has a few hundred
+MAX_LINES_PER_HOST = 10
 
 
 class Identification(Protocol):
-    """The certificates of a listener (server/net/tls_settings.py)."""
+    """A listener's TLS configuration (tls_settings.py)."""
 
     @property
     def context(self) -> ssl.SSLContext:
-        """As it is now: another one takes its place when certificates are renewed."""
+        """The current context, which is replaced when the certificates are reloaded."""
 
     def principal_of(self, tls: ssl.SSLObject) -> Principal:
-        """Whose certificate was shown. Raises: ssl.SSLError if nobody can be made of it."""
+        """Return the principal for the client's certificate, or raise ssl.SSLError if there is no valid one."""
 
 
 class Handshakes:
-    """on_done: is given the connection and whose it is. hosts: from where the others are, by their sockets' numbers."""
+    """Runs the TLS handshakes of one listener, and passes each established connection and its principal to `on_done`.
+
+    Attributes:
+        hosts: The client address of each unfinished handshake, by file descriptor.
+    """
 
     def __init__(
         self,
@@ -62,28 +66,28 @@ class Handshakes:
         protocol: str,
     ) -> None:
         self._name = name
-        self._advice = f"a client needs security.protocol={protocol}"
-        self._identification = identification
+        self._advice = f"set security.protocol={protocol} on the client"
+        self._tls = identification
         self.hosts: dict[int, str] = {}
-        self._newcomers = newcomers
+        self._pending = newcomers
         self._poller = poller
         self._together = Together(threads)
         self._now_ms = clock.monotonic_ms
         self._on_done = on_done
-        # They wait for their turn.
-        self._greeted: deque[tuple[Transport, Callable[..., None], bytes]] = deque()
-        self._is_looking = False  # whether their turn has come
-        self._under_way: dict[int, trio.CancelScope] = {}
-        self._silent: OrderedDict[int, int] = OrderedDict()  # since when this broker waits for them
+        # The clients that have sent a ClientHello and wait for a free slot.
+        self._queued: deque[tuple[Transport, Callable[..., None], bytes]] = deque()
+        self._is_polling = False  # whether `_poll_queue` is running
+        self._running: dict[int, trio.CancelScope] = {}
+        self._stalled: OrderedDict[int, int] = OrderedDict()  # since when each client has stalled
         self._faults = Repetitions(clock.monotonic_ms)
-        self._told = Repetitions(clock.monotonic_ms, freely=LINES_OF_ONE_HOST)
+        self._host_faults = Repetitions(clock.monotonic_ms, freely=MAX_LINES_PER_HOST)
 
     def expect(self, transport: Transport, spawn: Callable[..., None]) -> None:
-        """The peer has connected. spawn: starts an async function as a task of the server."""
-        number = transport.fileno()
-        self.hosts[number] = transport.peer_host
-        self._newcomers.enter(number, partial(self._drop, transport))
-        self._poller.add(number, partial(self._hear, transport, spawn))
+        """Wait for a new connection's ClientHello. `spawn` starts a task in the listener's nursery."""
+        fd = transport.fileno()
+        self.hosts[fd] = transport.peer_host
+        self._pending.enter(fd, partial(self._drop, transport))
+        self._poller.add(fd, partial(self._on_first_bytes, transport, spawn))
 
     def _drop(self, transport: Transport) -> bool:
         self._poller.remove(transport.fileno())
@@ -91,8 +95,8 @@ class Handshakes:
         transport.close()
         return True
 
-    def _hear(self, transport: Transport, spawn: Callable[..., None], _ended: bool) -> bool:
-        """The first word, or at first only that the socket can be written to."""
+    def _on_first_bytes(self, transport: Transport, spawn: Callable[..., None], _ended: bool) -> bool:
+        """Handle the client's first bytes. The first event may only mean that the socket is writable."""
         try:
             first = transport.receive(FIRST_BYTES)
         except OSError:
@@ -101,86 +105,86 @@ class Handshakes:
             return False
         if first and HELLO.startswith(first[: len(HELLO)]):
             self._poller.remove(transport.fileno())
-            self._greeted.append((transport, spawn, first))
-            self._begin()
-            if self._greeted and not self._is_looking:
-                self._is_looking = True
-                spawn(self._look)
+            self._queued.append((transport, spawn, first))
+            self._start_queued()
+            if self._queued and not self._is_polling:
+                self._is_polling = True
+                spawn(self._poll_queue)
             return False
         if first:
-            what = foreign_protocol(first[:4]) or f"it does not speak TLS: {self._advice}"
-            self._complain(transport.peer_host, what)
-        self._newcomers.leave(transport.fileno())
+            cause = foreign_protocol(first[:4]) or f"the client does not use TLS; {self._advice}"
+            self._log_failure(transport.peer_host, cause)
+        self._pending.leave(transport.fileno())
         self._drop(transport)
         return False
 
-    async def _look(self) -> None:
-        """While somebody waits for his turn."""
+    async def _poll_queue(self) -> None:
+        """Check for stalled handshakes for as long as clients are queued."""
         try:
-            while self._greeted:
+            while self._queued:
                 await trio.sleep(GRACE_MS / 1000)
-                self._begin()
+                self._start_queued()
         finally:
-            self._is_looking = False
+            self._is_polling = False
 
-    def _begin(self) -> None:
-        """With those whose turn it is."""
-        while self._greeted and (len(self._under_way) < MOST_AT_ONCE or self._make_room()):
-            transport, spawn, first = self._greeted.popleft()
-            if transport.fileno() in self.hosts:  # he has not been cut meanwhile
-                scope = self._under_way[transport.fileno()] = trio.CancelScope()
-                spawn(self._shake_hands, transport, first, scope)
+    def _start_queued(self) -> None:
+        """Start as many queued handshakes as there are slots for."""
+        while self._queued and (len(self._running) < MOST_AT_ONCE or self._evict_stalled()):
+            transport, spawn, first = self._queued.popleft()
+            if transport.fileno() in self.hosts:  # It has not been evicted while queued.
+                scope = self._running[transport.fileno()] = trio.CancelScope()
+                spawn(self._handshake, transport, first, scope)
 
-    def _make_room(self) -> bool:
-        number, since_ms = next(iter(self._silent.items()), (-1, self._now_ms()))
+    def _evict_stalled(self) -> bool:
+        fd, since_ms = next(iter(self._stalled.items()), (-1, self._now_ms()))
         if self._now_ms() - since_ms < GRACE_MS:
             return False
-        del self._silent[number]
-        self._under_way.pop(number).cancel()
+        del self._stalled[fd]
+        self._running.pop(fd).cancel()
         return True
 
-    async def _shake_hands(self, below: Transport, first: bytes, scope: trio.CancelScope) -> None:
-        number = below.fileno()
+    async def _handshake(self, raw: Transport, first: bytes, scope: trio.CancelScope) -> None:
+        fd = raw.fileno()
 
         def wait(is_waited_for: bool) -> None:
             if is_waited_for:
-                self._silent[number] = self._now_ms()
+                self._stalled[fd] = self._now_ms()
             else:
-                self._silent.pop(number, None)
+                self._stalled.pop(fd, None)
 
-        self._newcomers.enter(number, partial(_cancel, scope))
-        transport: Transport = below
+        self._pending.enter(fd, partial(_cancel, scope))
+        transport: Transport = raw
         is_done = False
         try:
             with scope:
-                context = self._identification.context
+                context = self._tls.context
                 transport = secured = await shake_hands(
-                    below, context, self._poller, self._together.run, first=first, wait=wait
+                    raw, context, self._poller, self._together.run, first=first, wait=wait
                 )
-                principal = self._identification.principal_of(secured.tls)
+                principal = self._tls.principal_of(secured.tls)
                 is_done = True
-        except OSError as error:  # ssl.SSLError is one
+        except OSError as error:  # This includes ssl.SSLError.
             if not is_disconnect(error) and not isinstance(error, ssl.SSLZeroReturnError):
-                self._complain(below.peer_host, why(error))
+                self._log_failure(raw.peer_host, why(error))
         except Exception:
-            logger.exception("a bug ended the handshake of %s", below.peer_host)
+            logger.exception("Unexpected error in the TLS handshake with %s", raw.peer_host)
         finally:
-            self._silent.pop(number, None)
-            self._under_way.pop(number, None)
-            del self.hosts[number]
+            self._stalled.pop(fd, None)
+            self._running.pop(fd, None)
+            del self.hosts[fd]
             if not is_done:
-                self._newcomers.leave(number)
+                self._pending.leave(fd)
                 transport.close()
-        self._begin()
+        self._start_queued()
         if is_done:
             self._on_done(transport, principal)
 
-    def _complain(self, host: str, what: str) -> None:
-        """In one line, and ever more rarely if it happens again."""
-        times = self._faults.count((host, what))
-        if times and self._told.count(host):
+    def _log_failure(self, host: str, cause: str) -> None:
+        """Log a failed handshake, less and less often if it repeats."""
+        times = self._faults.count((host, cause))
+        if times and self._host_faults.count(host):
             again = f" (for the {times}th time)" if times > 1 else ""
-            logger.warning("listener %s: closed a connection from %s: %s%s", self._name, host, what, again)
+            logger.warning("Closed a connection from %s on listener %s: %s%s", host, self._name, cause, again)
 
 
 def _cancel(scope: trio.CancelScope) -> bool:
@@ -189,23 +193,25 @@ def _cancel(scope: trio.CancelScope) -> bool:
 
 
 def why(error: OSError) -> str:
-    """What went wrong, for a person."""
+    """Explain why a handshake failed."""
     if isinstance(error, ssl.SSLEOFError):
-        return "it left in the middle of the TLS handshake"
+        return "the client disconnected during the TLS handshake"
     reason = getattr(error, "reason", None)
     if isinstance(error, ssl.SSLCertVerificationError):
         return refusal(error)
-    if reason in UNDERSTOOD:
-        return f"no TLS with it: {UNDERSTOOD[reason]}"
-    return f"no TLS with it: {reason or error}"
+    if reason in KNOWN_CAUSES:
+        return f"TLS handshake failed: {KNOWN_CAUSES[reason]}"
+    return f"TLS handshake failed: {reason or error}"
 
 
-NOT_TAKEN = "it does not take this broker's certificate; look at its trust store, and at the host names"
-UNDERSTOOD = {
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it shows no certificate, and ssl.client.auth=required",
-    "TLSV1_ALERT_UNKNOWN_CA": "it does not trust this broker's certificate; give it the authority as its trust store",
-    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": NOT_TAKEN,
-    "SSLV3_ALERT_BAD_CERTIFICATE": NOT_TAKEN,
-    "UNSUPPORTED_PROTOCOL": "it speaks only versions that ssl.enabled.protocols does not have",
-    "NO_SHARED_CIPHER": "it has no cipher suite in common with this broker",
+CERTIFICATE_REJECTED = (
+    "the client rejected this broker's certificate; check its trust store and the certificate's host names"
+)
+KNOWN_CAUSES = {
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client sent no certificate, but ssl.client.auth=required",
+    "TLSV1_ALERT_UNKNOWN_CA": "the client does not trust this broker's certificate; add the CA to its trust store",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": CERTIFICATE_REJECTED,
+    "SSLV3_ALERT_BAD_CERTIFICATE": CERTIFICATE_REJECTED,
+    "UNSUPPORTED_PROTOCOL": "the client supports none of the versions in ssl.enabled.protocols",
+    "NO_SHARED_CIPHER": "the client has no cipher suite in common with this broker",
 }

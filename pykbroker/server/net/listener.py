@@ -1,10 +1,8 @@
-"""A listening socket and the connections that came in by it.
+"""A listening socket and its connections. Kafka counterparts: Acceptor, ConnectionQuotas.
 
-ListenerLimits: max.connections, max.connections.per.ip (a connection above them is closed at once; the log says so once a
-second at most), connections.max.idle.ms (idle_connections.py). How many may come in a second is decided elsewhere
-(server/security/connection_rates.py).
-
-Where a client has to say who he is, by TLS or by a login, he is a newcomer until he has (server/net/newcomers.py).
+A connection that exceeds `max.connections` or `max.connections.per.ip` is closed immediately, which is logged at most
+once a second. See also idle_connections.py, server/security/connection_rates.py for connection rate limits, and
+newcomers.py for connections that have not completed TLS or SASL.
 """
 
 from __future__ import annotations
@@ -35,19 +33,16 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-REFUSED_AT_ONCE = 100  # connections that are kept for a while, because too many come from their address
-ACCEPT_PAUSE_S = 0.1  # after the process ran out of file descriptors
-LOGIN_FRAME_BYTES = 16 * 1024  # of a request before the login
-ROOM_AT_ONCE = 64  # newcomers that go when there are no descriptors left
+REFUSED_AT_ONCE = 100  # throttled connections that are held open before they are closed
+ACCEPT_PAUSE_S = 0.1  # after the process has run out of file descriptors
+LOGIN_FRAME_BYTES = 16 * 1024  # the request size limit before SASL authentication
+EVICTION_BATCH_SIZE = 64  # pending connections to evict when file descriptors run out
 ADVICE = dict.fromkeys(OUT_OF_DESCRIPTORS, ": raise the limit of file descriptors (ulimit -n)")
 
 
 @dataclass(frozen=True, slots=True)
 class ListenerLimits:
-    """What one listener grants. Counts, bytes and milliseconds as in the settings of the same names.
-
-    per_ip_overrides: host -> count.
-    """
+    """The limits of one listener, from the settings of similar names. `per_ip_overrides` maps a host to its limit."""
 
     max_frame_bytes: int
     max_connections: int
@@ -59,8 +54,10 @@ class ListenerLimits:
 class Listener:
     """One listening socket and its connections.
 
-    login: has the requests of each connection until it gives it `service` itself. tls: whose certificates are shown, and
-    who clients are by theirs; its handshakes compute in `threads`. host_name: on which it listens, if it was given a name.
+    Args:
+        sasl: Handles a connection's requests until it has authenticated, and then passes it to `service`.
+        tls: The certificates and the principal mapping. Handshakes run in `threads`.
+        host_name: The configured host, if it is a name and not an address.
     """
 
     def __init__(
@@ -81,37 +78,37 @@ class Listener:
         self.name = name
         self._host_name = host_name
         self.host, self.port = sock.host, sock.port
-        self.connections: dict[Connection, None] = {}  # a set has another order in each process
+        self.connections: dict[Connection, None] = {}  # A dict, because a set's order differs between runs.
         self._sock = sock
         self._service = service
         self._poller = poller
         self.limits = limits
         self._clock = clock
         self._budget = budget
-        self._login = login
-        self._newcomers = Newcomers(clock)
+        self._sasl = login
+        self._pending = Newcomers(clock)
         self._handshakes: Handshakes | None = None
         if tls is not None and threads is not None:
-            from pykbroker.server.net import handshakes  # a listener without TLS does not pay for it
+            from pykbroker.server.net import handshakes  # Imported late, because only TLS listeners need it.
 
             protocol = "SSL" if login is None else "SASL_SSL"
             self._handshakes = handshakes.Handshakes(
-                name, tls, self._newcomers, poller, threads, clock, self._open, protocol
+                name, tls, self._pending, poller, threads, clock, self._open, protocol
             )
-        self.rates: ConnectionRates | None = None  # while new connections are bounded
+        self.rates: ConnectionRates | None = None  # set if there are connection rate limits
         self._accepts_at_ms = 0
-        self._refused: set[Transport] = set()  # that came too soon, and are not closed yet
-        self._complained_ms = -1_000_000
-        self._nursery: trio.Nursery  # of `run`
+        self._throttled: set[Transport] = set()  # throttled, and not closed yet
+        self._warned_ms = -1_000_000
+        self._nursery: trio.Nursery  # Set by `run`.
 
     async def run(self) -> None:
-        """Accept until cancelled; closes the socket and every connection."""
+        """Accept connections until cancelled, and then close the socket and all connections."""
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 nursery.start_soon(close_idle, self.connections, self.limits.max_idle_ms, self._clock)
-                if self._handshakes is not None or self._login is not None:
-                    nursery.start_soon(self._newcomers.run)
+                if self._handshakes is not None or self._sasl is not None:
+                    nursery.start_soon(self._pending.run)
                 self._poller.add(self._sock.fileno(), self._accept_all)
                 await trio.sleep_forever()
         finally:
@@ -119,20 +116,18 @@ class Listener:
             self._sock.close()
             for connection in list(self.connections):
                 connection.close()
-            self._newcomers.make_room(len(self._newcomers))
+            self._pending.make_room(len(self._pending))
 
     def _accept_all(self, _ended: bool = False) -> bool:
         begin_ms = self._clock.monotonic_ms()
-        if begin_ms < self._accepts_at_ms:  # `_accept_later` calls again
+        if begin_ms < self._accepts_at_ms:  # `_accept_later` resumes accepting.
             return False
         while self._clock.monotonic_ms() == begin_ms:
             try:
                 transport = self._sock.accept_nowait()
             except OSError as error:
-                self._complain(
-                    f"no connection can be taken: {error.strerror}{ADVICE.get(error.errno or 0, '')}"
-                )
-                if error.errno in OUT_OF_DESCRIPTORS and self._newcomers.make_room(ROOM_AT_ONCE):
+                self._warn(f"cannot accept connections: {error.strerror}{ADVICE.get(error.errno or 0, '')}")
+                if error.errno in OUT_OF_DESCRIPTORS and self._pending.make_room(EVICTION_BATCH_SIZE):
                     continue
                 self._nursery.start_soon(self._accept_later, ACCEPT_PAUSE_S)
                 return False
@@ -140,9 +135,9 @@ class Listener:
                 return False
             rates = self.rates
             if rates is not None and (refusal_ms := rates.refusal_ms(transport.peer_host)):
-                self._refuse(transport, refusal_ms)
+                self._throttle(transport, refusal_ms)
                 continue
-            if not self._room_for(transport.peer_host):
+            if not self._admit(transport.peer_host):
                 transport.close()
             elif self._handshakes is not None:
                 self._handshakes.expect(transport, self._nursery.start_soon)
@@ -158,10 +153,10 @@ class Listener:
         await trio.sleep(pause_s)
         self._poller.again(self._sock.fileno())
 
-    def _refuse(self, transport: Transport, pause_ms: int) -> None:
-        """Close it after a while: whoever is closed at once comes again at once."""
-        if len(self._refused) < REFUSED_AT_ONCE:
-            self._refused.add(transport)
+    def _throttle(self, transport: Transport, pause_ms: int) -> None:
+        """Close a throttled connection after a delay, because a client that is closed immediately reconnects immediately."""
+        if len(self._throttled) < REFUSED_AT_ONCE:
+            self._throttled.add(transport)
             self._nursery.start_soon(self._close_later, transport, pause_ms / 1000)
         else:
             transport.close()
@@ -170,68 +165,66 @@ class Listener:
         try:
             await trio.sleep(pause_s)
         finally:
-            self._refused.discard(transport)
+            self._throttled.discard(transport)
             transport.close()
 
     def _open(self, transport: Transport, principal: Principal = ANONYMOUS) -> None:
         connection = Connection(
             transport,
-            self._login or self._service,
+            self._sasl or self._service,
             self._nursery.start_soon,
             self.name,
-            self.limits.max_frame_bytes if self._login is None else LOGIN_FRAME_BYTES,
+            self.limits.max_frame_bytes if self._sasl is None else LOGIN_FRAME_BYTES,
             self._clock,
             self._budget,
         )
         connection.principal = principal
         if self._host_name is not None:
             connection.local_host = self._host_name
-        connection.on_close = self._closed
-        connection.on_more = self._serve_on
+        connection.on_close = self._on_close
+        connection.on_more = self._reschedule
         connection.after_others = self._poller.after_others
         self.connections[connection] = None
-        if self._login is not None:
-            self._newcomers.enter(transport.fileno(), partial(self._cut, connection))
+        if self._sasl is not None:
+            self._pending.enter(transport.fileno(), partial(self._close_unauthenticated, connection))
         elif self._handshakes is not None:
-            self._newcomers.leave(transport.fileno())
+            self._pending.leave(transport.fileno())
         self._poller.add(transport.fileno(), connection.on_ready)
 
-    def _cut(self, connection: Connection) -> bool:
-        """Ends it if its client has not logged in."""
-        if connection.service is not self._login:
+    def _close_unauthenticated(self, connection: Connection) -> bool:
+        """Close the connection if it has not authenticated, and return whether it was closed."""
+        if connection.service is not self._sasl:
             return False
         connection.close(
-            f"it has not logged in after {PATIENCE_MS // 1000} seconds, or others need its place"
+            f"the client did not authenticate within {PATIENCE_MS // 1000} seconds, or before its slot was needed"
         )
         return True
 
-    def _serve_on(self, connection: Connection) -> None:
+    def _reschedule(self, connection: Connection) -> None:
         self._poller.again(connection.transport.fileno())
 
-    def _closed(self, connection: Connection) -> None:
+    def _on_close(self, connection: Connection) -> None:
         self._poller.remove(connection.transport.fileno())
-        self._newcomers.leave(connection.transport.fileno())
+        self._pending.leave(connection.transport.fileno())
         self.connections.pop(connection, None)
 
-    def _room_for(self, host: str) -> bool:
+    def _admit(self, host: str) -> bool:
         limits = self.limits
-        others = [] if self._handshakes is None else self._handshakes.hosts.values()
-        count = len(self.connections) + len(others)
-        if count >= limits.max_connections and not self._newcomers.make_room(1):
-            self._complain(
-                f"a connection from {host} was closed: max.connections={limits.max_connections} reached"
-            )
+        handshaking = [] if self._handshakes is None else self._handshakes.hosts.values()
+        count = len(self.connections) + len(handshaking)
+        if count >= limits.max_connections and not self._pending.make_room(1):
+            self._warn(f"rejected a connection from {host}: max.connections={limits.max_connections} reached")
             return False
-        most = limits.per_ip_overrides.get(host, limits.max_connections_per_ip)
-        if most <= count and most <= sum(c.peer_host == host for c in self.connections) + sum(
-            other == host for other in others
+        limit = limits.per_ip_overrides.get(host, limits.max_connections_per_ip)
+        if limit <= count and limit <= sum(c.peer_host == host for c in self.connections) + sum(
+            other == host for other in handshaking
         ):
-            self._complain(f"a connection from {host} was closed: max.connections.per.ip={most} reached")
+            self._warn(f"rejected a connection from {host}: max.connections.per.ip={limit} reached")
             return False
         return True
 
-    def _complain(self, text: str) -> None:
+    def _warn(self, text: str) -> None:
         now_ms = self._clock.monotonic_ms()
-        if now_ms - self._complained_ms >= 1000:
-            self._complained_ms = now_ms
-            logger.warning("listener %s: %s", self.name, text)
+        if now_ms - self._warned_ms >= 1000:
+            self._warned_ms = now_ms
+            logger.warning("Listener %s: %s", self.name, text)

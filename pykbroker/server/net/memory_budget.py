@@ -1,11 +1,11 @@
-"""One bound for what all connections hold in memory: requests that have come in part, and answers that were not taken yet.
+"""One memory limit for all connections, covering partial requests and unsent responses. Kafka counterpart: MemoryPool.
 
-Every connection notes what it holds when it gives way. That is nothing for most, most of the time: a request is served as
-soon as it is whole, and its answer sent at once. Memory fills with peers that stall, in either direction, and to wait for
-them would let a few hold up everybody. So when the bound is passed, connections are closed until a part of it is free
-again, those first that have taken the most memory for the longest time (bytes times milliseconds).
+A connection reports what it holds whenever it yields. That is usually nothing, because a request is handled as soon as
+it is complete and its response is sent immediately. Memory fills up only when clients stall, and waiting for them would
+let a few block everyone. So when the limit is exceeded, connections are closed until part of it is free again, in order
+of bytes held times milliseconds held.
 
-Beside that, a few large buffers are kept between one request and the next: new memory costs as much as to receive into it.
+A few large buffers are also pooled between requests, because allocating memory costs as much as receiving into it.
 """
 
 from __future__ import annotations
@@ -14,31 +14,32 @@ from typing import Protocol
 
 from pykbroker.machine.clock import Clock
 
-KEPT_BYTES = 4 * 1024 * 1024  # of buffers that nobody uses now,
-WORTH_KEEPING = 64 * 1024  # each of so many bytes at least
-MOST_TIMES_LARGER = 4  # than the next frame that is received there
-FREED = 0.25  # of the limit, when it was passed: looking for whom to close is not to be done for each byte that comes
+KEPT_BYTES = 4 * 1024 * 1024  # the total size of the pooled buffers
+WORTH_KEEPING = 64 * 1024  # Smaller buffers are not pooled.
+# A pooled buffer is reused only for a frame of at least this fraction (1/n) of its size.
+MOST_TIMES_LARGER = 4
+FREED = 0.25  # The share of the limit to free at once, so that eviction does not run for every read.
 
 
 class Holder(Protocol):
-    """A connection, as the budget sees it."""
+    """The part of a connection that the budget uses."""
 
     def close(self, reason: str | None = None) -> None:
-        """Gives back all that it holds (`Budget.release`)."""
+        """Close the connection, and call `MemoryBudget.release`."""
 
 
 class Budget:
-    """limit: bytes; negative: no bound. total: what is held."""
+    """The bytes that connections hold (`total`) and their limit. A negative limit means unlimited."""
 
     def __init__(self, limit: int, clock: Clock) -> None:
         self.limit = limit
         self.total = 0
         self._now_ms = clock.monotonic_ms
-        self._held: dict[Holder, tuple[int, int]] = {}  # bytes, and since when it holds any
-        self._kept: list[bytearray] = []
+        self._held: dict[Holder, tuple[int, int]] = {}  # (bytes, since when it has held any)
+        self._pool: list[bytearray] = []
 
     def hold(self, holder: Holder, count: int) -> None:
-        """It holds `count` bytes now. May close it, and others."""
+        """Record that `holder` now holds `count` bytes. This may close it and other connections."""
         if count == 0:
             self.release(holder)
             return
@@ -46,33 +47,33 @@ class Budget:
         self._held[holder] = count, since_ms
         self.total += count - before
         if self.total > self.limit >= 0:
-            self._make_room()
+            self._evict()
 
     def release(self, holder: Holder) -> None:
         before, _ = self._held.pop(holder, (0, 0))
         self.total -= before
 
     def take(self, size: int) -> bytearray | None:
-        """A buffer that was kept, of any length and with whatever stood in it last, for a frame of `size` bytes.
+        """Return a pooled buffer for a frame of `size` bytes. Its length and content are arbitrary.
 
-        None if there is none, or if much of it would lie idle: who sends slowly holds all of it.
+        Return None rather than a much larger buffer, because a slow client would hold all of it.
         """
-        for number, buffer in enumerate(self._kept):
+        for index, buffer in enumerate(self._pool):
             if len(buffer) <= MOST_TIMES_LARGER * size:
-                return self._kept.pop(number)
+                return self._pool.pop(index)
         return None
 
     def keep(self, buffer: bytearray) -> None:
-        """It has been served. Does nothing with a buffer into which somebody still has a view."""
-        if len(buffer) < WORTH_KEEPING or len(buffer) + sum(map(len, self._kept)) > KEPT_BYTES:
+        """Return a buffer to the pool, unless a memoryview still refers to it."""
+        if len(buffer) < WORTH_KEEPING or len(buffer) + sum(map(len, self._pool)) > KEPT_BYTES:
             return
         try:
             buffer.append(buffer.pop())
         except BufferError:
             return
-        self._kept.append(buffer)
+        self._pool.append(buffer)
 
-    def _make_room(self) -> None:
+    def _evict(self) -> None:
         now_ms = self._now_ms()
         costs = [
             (count * (now_ms - since_ms + 1), holder) for holder, (count, since_ms) in self._held.items()
@@ -83,6 +84,6 @@ class Budget:
                 return
             count, since_ms = self._held[holder]
             holder.close(
-                f"requests and answers took more memory than queued.max.request.bytes={self.limit} allows, and this peer"
-                f" made {count} bytes of them wait for {now_ms - since_ms} ms"
+                f"requests and responses exceeded queued.max.request.bytes={self.limit}, and this connection"
+                f" has held {count} bytes for {now_ms - since_ms} ms"
             )

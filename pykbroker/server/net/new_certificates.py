@@ -1,7 +1,7 @@
-"""Takes new certificates while the broker runs: connections that come later see them.
+"""Reloading certificates while the broker runs. Only new connections use the new ones.
 
-They are read again when a setting of the broker is changed, as in Kafka, also if it gets the value that it has; and when a
-file has changed, since whatever renews certificates writes files, and tells nobody.
+As in Kafka, they are reloaded when a dynamic broker setting is altered, even to the same value. They are also reloaded
+when a file changes, because certificate renewal tools notify no one. Kafka counterpart: SslFactory.reconfigure.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LOOK_S = 10.0
 
 
 class NewCertificates:
-    """listeners: by their names."""
+    """Reloads the certificates of the given listeners, which are keyed by name."""
 
     def __init__(
         self, listeners: Mapping[str, ListenerTls], config: Callable[[], BrokerConfig], threads: Threads
@@ -34,31 +34,32 @@ class NewCertificates:
         self._listeners = listeners
         self._config = config
         self._threads = threads
-        self._news = trio.Event()
+        self._reload_requested = trio.Event()
 
     def settings_changed(self) -> None:
-        self._news.set()
+        self._reload_requested.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
         if self._config().broker_dynamic or self._config().default_dynamic:
-            self._news.set()  # the start has read only what it was given, and not what AlterConfigs had set before
+            self._reload_requested.set()  # Startup has read only the static settings.
         while True:
             with trio.move_on_after(LOOK_S):
-                await self._news.wait()
-            is_asked, self._news = self._news.is_set(), trio.Event()
+                await self._reload_requested.wait()
+            is_forced, self._reload_requested = self._reload_requested.is_set(), trio.Event()
             for name, tls in self._listeners.items():
-                await self._renew(name, tls, is_asked)
+                await self._reload(name, tls, is_forced)
 
-    async def _renew(self, name: str, tls: ListenerTls, is_asked: bool) -> None:
+    async def _reload(self, name: str, tls: ListenerTls, is_forced: bool) -> None:
         settings = ListenerSettings(self._config(), name)
         try:
-            if not is_asked and not await self._threads.run(tls.has_changed, settings):
+            if not is_forced and not await self._threads.run(tls.has_changed, settings):
                 return
             await self._threads.run(tls.read, settings)
         except ConfigError as error:
-            logger.error("listener %s keeps the certificates that it has: %s", name, error)
-        except Exception:  # whatever is in a file, the broker goes on
-            logger.exception("listener %s keeps the certificates that it has", name)
+            logger.error(
+                "Failed to reload the certificates of listener %s; keeping the old ones: %s", name, error
+            )
+        except Exception:  # No file content may stop the broker.
+            logger.exception("Failed to reload the certificates of listener %s; keeping the old ones", name)
         else:
-            logger.info("listener %s has read its certificates again", name)
+            logger.info("Reloaded the certificates of listener %s", name)

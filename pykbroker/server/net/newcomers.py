@@ -1,7 +1,7 @@
-"""Who has connected and has not said yet who he is: a TLS handshake or a login is under way.
+"""Connections that have not yet completed their TLS handshake or SASL authentication.
 
-Anybody may open thousands of connections and say nothing. So each newcomer has PATIENCE_MS for all of it, and where no room
-is left for others, those that came first make it: by then an honest client is done.
+Anyone can open thousands of connections and send nothing. So each has AUTHENTICATION_TIMEOUT_MS for both steps. When
+connections or file descriptors run out, the oldest are evicted first, because a legitimate client would have finished.
 """
 
 from __future__ import annotations
@@ -16,39 +16,39 @@ from pykbroker.machine.clock import Clock
 PATIENCE_MS = 10_000
 LOOK_S = 1.0
 
-Cut = Callable[[], bool]
-"""Ends a connection; False if it does not need to, since this is no newcomer any more."""
+CloseCallback = Callable[[], bool]
+"""Closes a connection. It returns False and does nothing if the connection has authenticated in the meantime."""
 
 
 class Newcomers:
-    """Of one listener, by the numbers of their sockets and in the order in which they came."""
+    """The pending connections of one listener, by file descriptor and in order of arrival."""
 
     def __init__(self, clock: Clock) -> None:
         self._now_ms = clock.monotonic_ms
-        self._all: OrderedDict[int, tuple[int, Cut]] = OrderedDict()
+        self._connections: OrderedDict[int, tuple[int, CloseCallback]] = OrderedDict()
 
     def __len__(self) -> int:
-        return len(self._all)
+        return len(self._connections)
 
-    def enter(self, number: int, cut: Cut) -> None:
-        """Who is known already keeps his place and his time."""
-        since_ms = self._all[number][0] if number in self._all else self._now_ms()
-        self._all[number] = since_ms, cut
+    def enter(self, fd: int, close: CloseCallback) -> None:
+        """Add a connection or replace its callback. A known connection keeps its position and deadline."""
+        since_ms = self._connections[fd][0] if fd in self._connections else self._now_ms()
+        self._connections[fd] = since_ms, close
 
-    def leave(self, number: int) -> None:
-        self._all.pop(number, None)
+    def leave(self, fd: int) -> None:
+        self._connections.pop(fd, None)
 
     def make_room(self, count: int) -> bool:
-        """Ends the connections of the first `count`; False if there is nobody."""
+        """Close the `count` oldest pending connections, and return whether any was closed."""
         before = count
-        while count and self._all:
-            count -= self._all.popitem(last=False)[1][1]()
+        while count and self._connections:
+            count -= self._connections.popitem(last=False)[1][1]()
         return count < before
 
     async def run(self) -> None:
-        """Ends those whose time is over, until cancelled."""
+        """Close the connections that time out, until cancelled."""
         while True:
             await trio.sleep(LOOK_S)
-            last_ms = self._now_ms() - PATIENCE_MS
-            while self._all and next(iter(self._all.values()))[0] <= last_ms:
-                self._all.popitem(last=False)[1][1]()
+            cutoff_ms = self._now_ms() - PATIENCE_MS
+            while self._connections and next(iter(self._connections.values()))[0] <= cutoff_ms:
+                self._connections.popitem(last=False)[1][1]()

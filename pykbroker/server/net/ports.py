@@ -1,7 +1,7 @@
-"""The ports of a broker: bound first of all, told to the cluster, and served once the broker is ready.
+"""A broker's listeners, which are bound first and accept connections only once the broker is ready.
 
-So a busy port ends the start before anything is touched, and a client that comes early waits in the kernel's queue instead
-of being refused.
+A port that is in use therefore fails startup before any data is touched, and an early client waits in the kernel's
+backlog instead of being refused. Kafka counterpart: SocketServer.
 """
 
 from __future__ import annotations
@@ -34,12 +34,16 @@ BoundSockets = Sequence[tuple[ListenerAddress, ListeningSocket]]
 
 
 class Ports:
-    """sockets: each with the address that it was bound for. listeners: of these, from `serve` on. endpoints: what the
-    registration says. are_advertised: by advertised.listeners, and not as they are bound.
+    """The bound sockets of a broker.
+
+    Attributes:
+        listeners: Empty until `serve` is called.
+        endpoints: The addresses for the broker's registration.
+        are_advertised: The endpoints come from `advertised.listeners`, not from the bound addresses.
     """
 
     def __init__(self, network: Network, config: BrokerConfig) -> None:
-        """Binds them all. Raises: StartError, and none is held."""
+        """Bind all listeners, or none and raise StartError."""
         self.sockets: list[tuple[ListenerAddress, ListeningSocket]] = []
         self.listeners: list[Listener] = []
         try:
@@ -63,8 +67,8 @@ class Ports:
         login: Callable[[str], Service | None],
         tls: Mapping[str, Identification],
     ) -> None:
-        """Accept clients until the nursery is cancelled. login, tls: as a Listener has them, by its name."""
-        budget = Budget(most_bytes_held(config), clock)
+        """Accept clients until the nursery is cancelled. `sasl` and `tls` give the `Listener` arguments by listener name."""
+        budget = Budget(memory_limit(config), clock)
         for address, sock in self.sockets:
             listener = Listener(
                 address.name,
@@ -77,7 +81,7 @@ class Ports:
                 login=login(address.name),
                 tls=tls.get(address.name),
                 threads=threads,
-                host_name=address.host if is_name(address.host) else None,
+                host_name=address.host if is_host_name(address.host) else None,
             )
             self.listeners.append(listener)
             nursery.start_soon(listener.run)
@@ -92,7 +96,6 @@ class Ports:
 
 
 def limits_of(config: BrokerConfig, listener: str) -> ListenerLimits:
-    """What a listener grants by these settings."""
     return ListenerLimits(
         max_frame_bytes=config.integer("socket.request.max.bytes"),
         max_connections=ListenerSettings(config, listener).integer("max.connections"),
@@ -102,21 +105,21 @@ def limits_of(config: BrokerConfig, listener: str) -> ListenerLimits:
     )
 
 
-def most_bytes_held(config: BrokerConfig) -> int:
-    """By all connections together; -1: no bound. One request of the longest kind has room in any case."""
-    most = config.integer("queued.max.request.bytes")
-    return -1 if most <= 0 else max(most, config.integer("socket.request.max.bytes"))
+def memory_limit(config: BrokerConfig) -> int:
+    """Return the memory limit for all connections, or -1 for none. It always fits one request of the maximum size."""
+    limit = config.integer("queued.max.request.bytes")
+    return -1 if limit <= 0 else max(limit, config.integer("socket.request.max.bytes"))
 
 
-def is_name(host: str) -> bool:
-    """And no address. Clients are told it by all brokers alike, and certificates have it."""
+def is_host_name(host: str) -> bool:
+    """Return whether `host` is a name rather than an IP address. All brokers advertise a name, and certificates have it."""
     return ":" not in host and any(map(str.isalpha, host))
 
 
 def endpoints_of(
     sockets: BoundSockets, advertised: Sequence[ListenerAddress] | None, host_name: str
 ) -> tuple[Endpoint, ...]:
-    """The advertised addresses, or else those listened on. As in Kafka, port 0 stands for the bound port."""
+    """Return the advertised addresses, or else the bound ones. As in Kafka, port 0 stands for the bound port."""
     if advertised is not None:
         bound = {address.name: sock.port for address, sock in sockets}
         return tuple(

@@ -1,7 +1,8 @@
-"""What the `ssl.*` settings of a listener ask for, as OpenSSL takes it.
+"""Building OpenSSL contexts from a listener's `ssl.*` settings. Kafka counterpart: DefaultSslEngineFactory.
 
-A listener's own values come before those of all (config/listener_settings.py). The same settings serve this broker as a
-client of others: its key store is then what it shows, its trust store whom it believes.
+Listener-prefixed settings override the general ones (config/listener_settings.py). The same key store and trust store
+are used when this broker connects to others. The functions raise ConfigError for unusable settings, unless they say
+otherwise.
 """
 
 from __future__ import annotations
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-MAKE_ANOTHER = (
-    "make another by `pykbroker tls dev DIR`, or have your authority sign one of 2,048 bits or more"
+REPLACEMENT_ADVICE = (
+    "create a new one with `pykbroker tls dev DIR`, or have your CA sign a key of at least 2,048 bits"
 )
 VERSIONS = {
     "TLSv1": ssl.TLSVersion.TLSv1,
@@ -40,7 +41,7 @@ CLIENT_AUTH = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required"
 
 
 class TlsSettings(Protocol):
-    """What a ListenerSettings tells."""
+    """The part of `ListenerSettings` that a TLS context needs."""
 
     def name(self, setting: str, /) -> str: ...
 
@@ -53,10 +54,12 @@ FILES = ("ssl.keystore.location", "ssl.truststore.location")
 
 
 class ListenerTls:
-    """The certificates of a listener, and who its clients are by theirs. Both are read anew by `read`.
+    """A listener's certificates and principal mapping, which `reload` replaces together.
 
-    by_login: who a client is says a login that follows; certificates are asked for only if the listener's own
-    ssl.client.auth wants them, as in Kafka. is_between_brokers: then `of_client` is for connections to the others.
+    Args:
+        uses_sasl: SASL determines the principal. As in Kafka, a client certificate is then requested only if the
+            listener-prefixed `ssl.client.auth` asks for it.
+        is_inter_broker: The listener also provides the `client_context` for connections to other brokers.
     """
 
     context: ssl.SSLContext
@@ -64,34 +67,34 @@ class ListenerTls:
     def __init__(
         self, settings: ListenerSettings, files: Files, by_login: bool, is_between_brokers: bool = False
     ) -> None:
-        """Raises: ConfigError."""
-        self._files, self._by_login, self._is_between_brokers = files, by_login, is_between_brokers
-        self._seen: dict[str, tuple[int, int]] = {}  # when the files were changed, and how long they were
-        self._name_of: Mapping
+        self._files, self._uses_sasl, self._is_inter_broker = files, by_login, is_between_brokers
+        self._file_stamps: dict[str, tuple[int, int]] = {}  # each file's modification time and size
+        self._map_subject: Mapping
         self._client: ssl.SSLContext | None
-        self._left_out: frozenset[str]  # cipher suites that OpenSSL may agree on nevertheless
+        self._disabled_suites: frozenset[str]  # disabled TLS 1.3 suites, which OpenSSL may still negotiate
         self.read(settings)
 
     def read(self, settings: ListenerSettings) -> None:
-        """Takes what the settings and the files say now; handshakes that have begun go on as they began. It may be called in
-        a worker thread. Raises: ConfigError, and all stays as it was.
+        """Load the current settings and files, or raise ConfigError and keep the old ones.
+
+        Handshakes in progress are not affected. It is safe to call this in a worker thread.
         """
-        self._seen = self._look(settings)
-        name_of = mapping_of(settings)
+        self._file_stamps = self._stamp_files(settings)
+        map_subject = mapping_of(settings)
         context, client = self.contexts(settings)
         suites = frozenset(settings.listing("ssl.cipher.suites"))
-        self._left_out = frozenset(OF_TLS_1_3) - suites if suites else frozenset()
-        self._name_of, self.context, self._client = name_of, context, client
+        self._disabled_suites = frozenset(OF_TLS_1_3) - suites if suites else frozenset()
+        self._map_subject, self.context, self._client = map_subject, context, client
 
     def contexts(self, settings: ListenerSettings) -> tuple[ssl.SSLContext, ssl.SSLContext | None]:
-        """For clients, and for connections to other brokers if they go by this listener. Raises: ConfigError."""
+        """Build the server context, and the client context if this is the inter-broker listener."""
         context = server_context(settings, self._files)
-        if not self._by_login or settings.name("ssl.client.auth") != "ssl.client.auth":
+        if not self._uses_sasl or settings.name("ssl.client.auth") != "ssl.client.auth":
             context.verify_mode = CLIENT_AUTH[settings.text("ssl.client.auth") or "none"]
-        return context, client_context(settings, self._files) if self._is_between_brokers else None
+        return context, client_context(settings, self._files) if self._is_inter_broker else None
 
     def problem(self, settings: ListenerSettings) -> ConfigError | None:
-        """Why `read` could not take them."""
+        """Return the error that the key store, trust store or protocol settings would cause, if any."""
         try:
             self.contexts(settings)
         except ConfigError as error:
@@ -99,48 +102,52 @@ class ListenerTls:
         return None
 
     def of_client(self) -> ssl.SSLContext:
-        """What this broker shows and believes where it calls another one."""
-        assert self._client is not None, "brokers talk by another listener"
+        """Return the context for connections to other brokers."""
+        assert self._client is not None, "this is not the inter-broker listener"
         return self._client
 
     def has_changed(self, settings: ListenerSettings) -> bool:
-        """Are the files others than those that were read?"""
-        return self._look(settings) != self._seen
+        """Return whether the key store or trust store file has changed since it was loaded."""
+        return self._stamp_files(settings) != self._file_stamps
 
-    def _look(self, settings: ListenerSettings) -> dict[str, tuple[int, int]]:
+    def _stamp_files(self, settings: ListenerSettings) -> dict[str, tuple[int, int]]:
         found = {}
         for path in filter(None, map(settings.text, FILES)):
-            with suppress(OSError, ValueError):  # the latter: no file can have such a name
+            with suppress(OSError, ValueError):  # ValueError means an invalid file name.
                 found[path] = self._files.modified_ms(path_of(path)), self._files.size(path_of(path))
         return found
 
     def check_suite(self, cipher: tuple[str, str, int] | None) -> None:
-        """What a handshake has agreed on, as `SSLObject.cipher` tells it. Raises: ssl.SSLError if it is not allowed."""
+        """Raise ssl.SSLError if the negotiated cipher suite, as returned by `SSLObject.cipher`, is disabled."""
         suite, *_ = cipher or ("",)
-        if suite in self._left_out:
+        if suite in self._disabled_suites:
             raise ssl.SSLError(
-                ssl.SSLErrorNumber.SSL_ERROR_SSL, f"it has only {suite} of TLS 1.3, which is not allowed"
+                ssl.SSLErrorNumber.SSL_ERROR_SSL,
+                f"the negotiated TLS 1.3 suite {suite} is not in ssl.cipher.suites",
             )
 
     def principal_of(self, tls: ssl.SSLObject) -> Principal:
-        """Raises: ssl.SSLError if nobody can tell whose certificate that is, or if the cipher suite is not allowed."""
+        """Return the client's principal. Raise ssl.SSLError if its certificate maps to none, or its cipher suite is
+        disabled.
+        """
         self.check_suite(tls.cipher())
-        certificate = None if self._by_login else tls.getpeercert(binary_form=True)
+        certificate = None if self._uses_sasl else tls.getpeercert(binary_form=True)
         if certificate is None:
             return ANONYMOUS
         try:
             subject = subject_of(certificate)
         except ValueError as error:
             raise ssl.SSLError(ssl.SSLErrorNumber.SSL_ERROR_SSL, str(error)) from None
-        name = self._name_of(subject)
+        name = self._map_subject(subject)
         if isinstance(name, str):
             return Principal("User", name)
-        why = f"none of ssl.principal.mapping.rules fits its certificate of {shortened(subject)}"
-        raise ssl.SSLError(ssl.SSLErrorNumber.SSL_ERROR_SSL, f"{why}: {name}" if name else why)
+        reason = (
+            f"no rule in ssl.principal.mapping.rules matches the certificate subject {shortened(subject)}"
+        )
+        raise ssl.SSLError(ssl.SSLErrorNumber.SSL_ERROR_SSL, f"{reason}: {name}" if name else reason)
 
 
 def mapping_of(settings: ListenerSettings) -> Mapping:
-    """Raises: ConfigError."""
     name = "ssl.principal.mapping.rules"
     rules = settings.text(name) or "DEFAULT"
     try:
@@ -150,32 +157,33 @@ def mapping_of(settings: ListenerSettings) -> Mapping:
 
 
 def server_context(settings: ListenerSettings, files: Files) -> ssl.SSLContext:
-    """Raises: ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     use_versions(context, settings)
     use_ciphers(context, settings)
-    own = use_identity(context, settings, files)
-    if own is None:
+    own_weaknesses = use_identity(context, settings, files)
+    if own_weaknesses is None:
         raise ConfigError(
             settings.name("ssl.keystore.location"),
             "",
-            "a listener with TLS needs a key and a certificate; `pykbroker tls dev DIR` makes some for development",
+            "a TLS listener needs a key and a certificate; `pykbroker tls dev DIR` creates them for development",
         )
-    theirs = use_trusted(context, settings, files)
-    if own:
-        what = f"its certificate has {' and '.join(own)}: Java takes that, and other clients may refuse it"
-        logger.warning("%s: %s; %s", settings.name("ssl.keystore.location"), what, MAKE_ANOTHER)
-    if theirs:
-        what = f"a certificate in it has {' and '.join(theirs)}"
+    trusted_weaknesses = use_trusted(context, settings, files)
+    if own_weaknesses:
+        detail = f"the certificate has {' and '.join(own_weaknesses)}, which Java accepts but other clients may reject"
+        logger.warning("%s: %s; %s", settings.name("ssl.keystore.location"), detail, REPLACEMENT_ADVICE)
+    if trusted_weaknesses:
+        detail = f"a certificate in it has {' and '.join(trusted_weaknesses)}"
         logger.warning(
-            "%s: %s, so clients get in by such ones, too", settings.name("ssl.truststore.location"), what
+            "%s: %s, so client certificates with that weakness are accepted too",
+            settings.name("ssl.truststore.location"),
+            detail,
         )
     return context
 
 
 def client_context(settings: TlsSettings, files: Files) -> ssl.SSLContext:
-    """For connections to other brokers, or to one from a command. Raises: ConfigError."""
+    """Build the context with which a broker or a command connects to a broker."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     use_versions(context, settings)
     use_ciphers(context, settings)
@@ -186,21 +194,19 @@ def client_context(settings: TlsSettings, files: Files) -> ssl.SSLContext:
 
 
 def use_versions(context: ssl.SSLContext, settings: TlsSettings) -> None:
-    """Raises: ConfigError."""
     setting = "ssl.enabled.protocols"
     names = settings.listing(setting)
     if not names:
-        return  # the ensemble's setting has no default, and OpenSSL's is right
+        return  # The ZooKeeper setting has no default, so OpenSSL's applies.
     known = [each for each in VERSIONS if each in names]
-    between = list(VERSIONS)[list(VERSIONS).index(known[0]) :][: len(known)] if known else []
-    if not known or len(known) != len(set(names)) or known != between:
-        fix = f"give versions that follow on each other, of {', '.join(VERSIONS)}"
+    consecutive = list(VERSIONS)[list(VERSIONS).index(known[0]) :][: len(known)] if known else []
+    if not known or len(known) != len(set(names)) or known != consecutive:
+        fix = f"give consecutive versions out of {', '.join(VERSIONS)}"
         raise ConfigError(settings.name(setting), ",".join(names), fix)
     context.minimum_version, context.maximum_version = VERSIONS[known[0]], VERSIONS[known[-1]]
 
 
 def use_ciphers(context: ssl.SSLContext, settings: TlsSettings) -> None:
-    """Raises: ConfigError."""
     if suites := settings.listing("ssl.cipher.suites"):
         try:
             use_suites(context, suites)
@@ -209,21 +215,18 @@ def use_ciphers(context: ssl.SSLContext, settings: TlsSettings) -> None:
 
 
 def use_identity(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str] | None:
-    """Gives it the key and certificates of the key store, and returns what is old about them; None if there is none.
-
-    Raises: ConfigError.
-    """
-    with with_store_named(settings, "ssl.keystore.key", "ssl.keystore.location"):
+    """Load the key store into the context. Return its certificates' weaknesses, or None if there is no key store."""
+    with store_errors(settings, "ssl.keystore.key", "ssl.keystore.location"):
         identity = identity_in(settings, files)
         if identity is None:
             return None
-        old = old_ones(context, keystores.trusted_of_pem(identity.certificates), is_own=True)
+        weaknesses = allow_weaknesses(context, keystores.trusted_of_pem(identity.certificates), is_own=True)
         keystores.use_identity(context, identity, settings.text("ssl.key.password"))
-        return old
+        return weaknesses
 
 
 def identity_in(settings: TlsSettings, files: Files) -> Identity | None:
-    """The key and certificates that the settings name. Raises: KeystoreError, OSError, ValueError."""
+    """Read the configured key and certificate chain. Raise KeystoreError, OSError or ValueError if that fails."""
     if key := settings.text("ssl.keystore.key"):
         chain = settings.text("ssl.keystore.certificate.chain") or ""
         return keystores.identity_of_pem(f"{key}\n{chain}")
@@ -234,8 +237,8 @@ def identity_in(settings: TlsSettings, files: Files) -> Identity | None:
 
 
 @contextmanager
-def with_store_named(settings: TlsSettings, text: str, location: str) -> Iterator[None]:
-    """Whatever is wrong with a store, as a ConfigError. text, location: settings that may give it, the former first."""
+def store_errors(settings: TlsSettings, text: str, location: str) -> Iterator[None]:
+    """Convert key store errors into a ConfigError for the setting `text` if that is set, and otherwise for `location`."""
     name, value = settings.name(location), settings.text(location) or ""
     if settings.text(text):
         name, value = settings.name(text), "[hidden]"
@@ -244,23 +247,28 @@ def with_store_named(settings: TlsSettings, text: str, location: str) -> Iterato
     except KeystoreError as error:
         raise ConfigError(name, value, f"{error}{password_hint(error, name)}") from None
     except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or error
-        raise ConfigError(name, value, f"cannot be read: {why}") from None
+        reason = getattr(error, "strerror", None) or error
+        raise ConfigError(name, value, f"cannot be read: {reason}") from None
 
 
 def password_hint(error: KeystoreError, location: str) -> str:
-    """Where the password of a store stands, if that is wrong. location: the setting that names the store."""
+    """Return a hint that names the password setting for the store in `location`, if the error is about the password."""
     return (
-        f"; it is given by {location.replace('location', 'password')}" if "its password" in str(error) else ""
+        f"; it is set by {location.replace('location', 'password')}" if "its password" in str(error) else ""
     )
 
 
-def old_ones(context: ssl.SSLContext, certificates: Iterable[bytes], is_own: bool) -> list[str]:
-    """What is old about them; then the context takes such ones. Raises: KeystoreError for what nobody takes any more."""
+def allow_weaknesses(context: ssl.SSLContext, certificates: Iterable[bytes], is_own: bool) -> list[str]:
+    """Make the context accept these certificates' weaknesses, such as short keys, and return their descriptions.
+
+    Raise KeystoreError if one of this broker's own certificates is too weak for any client.
+    """
     found = dict.fromkeys(trait for each in certificates for trait in old_traits(each))
     refused = next((trait.text for trait in found if not trait.is_taken), None)
     if is_own and refused:
-        raise KeystoreError(f"a certificate in it has {refused}, which nobody takes any more; {MAKE_ANOTHER}")
+        raise KeystoreError(
+            f"a certificate in it has {refused}, which no client accepts any more; {REPLACEMENT_ADVICE}"
+        )
     taken = [trait.text for trait in found if trait.is_taken]
     if taken:
         take_old_ones(context)
@@ -268,27 +276,24 @@ def old_ones(context: ssl.SSLContext, certificates: Iterable[bytes], is_own: boo
 
 
 def use_trusted(context: ssl.SSLContext, settings: TlsSettings, files: Files) -> list[str]:
-    """Gives it the certificates of the trust store, or else the system's; returns what is old about them.
-
-    Raises: ConfigError.
-    """
-    with with_store_named(settings, "ssl.truststore.certificates", "ssl.truststore.location"):
+    """Load the trust store, or else the system's CAs, into the context. Return the certificates' weaknesses."""
+    with store_errors(settings, "ssl.truststore.certificates", "ssl.truststore.location"):
         trusted = trusted_in(settings, files)
         if trusted is None:
             context.load_default_certs()
             return []
-        old = old_ones(context, trusted, is_own=False)
+        weaknesses = allow_weaknesses(context, trusted, is_own=False)
         try:
             context.load_verify_locations(cadata=b"".join(trusted))
         except ssl.SSLError as error:
             raise KeystoreError(f"a certificate in it is damaged: {error.reason or error}") from None
-    # As Java does, which believes whatever stands in the store.
+    # Like Java, trust every certificate in the store, even if it is not a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return old
+    return weaknesses
 
 
 def trusted_in(settings: TlsSettings, files: Files) -> list[bytes] | None:
-    """The certificates that the settings name. Raises: KeystoreError, OSError, ValueError."""
+    """Read the configured trusted certificates. Raise KeystoreError, OSError or ValueError if that fails."""
     if text := settings.text("ssl.truststore.certificates"):
         return keystores.read_trusted(text.encode(), None)
     if location := settings.text("ssl.truststore.location"):

@@ -1,9 +1,9 @@
-"""Addresses that clients are told, and where they find nobody.
+"""A warning for advertised addresses that clients cannot reach.
 
-A client that comes to the broker is sent on to `advertised.listeners`, and waits for ever, without a word, if nobody is
-there. Somebody who runs a compose file's settings without its containers has `kafka:9092` there, which only containers
-know. This machine can tell two things: that a name is not known, and that nobody answers at an address of its own. In a
-container both mean nothing, since its ports and names are given to it from outside.
+After bootstrapping, a client connects to `advertised.listeners`, and silently retries forever if nothing is there. That
+happens when a compose file's settings, such as `kafka:9092`, are used outside its containers. The broker can detect two
+cases: a name that does not resolve, and a loopback address where nothing listens. It does not check in a container,
+whose ports and names are mapped from outside.
 """
 
 from __future__ import annotations
@@ -22,33 +22,35 @@ from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 
-PATIENCE_S = 5.0
+CONNECT_TIMEOUT_S = 5.0
 
 
 def look_once(config: BrokerConfig) -> None:
-    """Looks and tells beside the broker, which is ready: a name may take seconds, and a stop does not wait for it."""
-    told = advertised_of(config)
-    if told and not is_a_container(os.environ):
-        threading.Thread(target=tell_unreachable, args=(told, logger.warning), daemon=True).start()
+    """Check the advertised addresses in a daemon thread, because DNS can take seconds and must not delay shutdown."""
+    advertised = advertised_of(config)
+    if advertised and not is_a_container(os.environ):
+        threading.Thread(target=tell_unreachable, args=(advertised, logger.warning), daemon=True).start()
 
 
-def tell_unreachable(told: Iterable[ListenerAddress], tell: Callable[[str], object]) -> None:
-    for each in told:
+def tell_unreachable(advertised: Iterable[ListenerAddress], warn: Callable[[str], object]) -> None:
+    for each in advertised:
         reason = hindrance(each) if each.host else None
         if reason is not None:
-            tell(
-                f"clients are sent to {str(each).partition('://')[2]}, where nobody on this machine can reach this broker: "
+            warn(
+                f"The advertised address {str(each).partition('://')[2]} is unreachable from this machine: "
                 f"{reason}; set advertised.listeners"
             )
 
 
-def hindrance(told: ListenerAddress) -> str | None:
-    """Why clients on this machine cannot come there; None: they can, or this machine does not know."""
+def hindrance(advertised: ListenerAddress) -> str | None:
+    """Return why local clients cannot reach the address, or None if they can or it cannot be determined."""
     try:
-        *_, address = socket.getaddrinfo(told.host, told.port, type=socket.SOCK_STREAM)[0]
+        *_, address = socket.getaddrinfo(advertised.host, advertised.port, type=socket.SOCK_STREAM)[0]
         if not ip_address(address[0]).is_loopback:
             return None
-        socket.create_connection((told.host, told.port), PATIENCE_S).close()  # a forwarder will do
+        socket.create_connection(
+            (advertised.host, advertised.port), CONNECT_TIMEOUT_S
+        ).close()  # A port forwarder counts too.
     except (OSError, UnicodeError) as error:
         return getattr(error, "strerror", None) or str(error)
     return None

@@ -1,5 +1,4 @@
-"""Connections to the other brokers of the cluster, by broker and purpose: a fetch that waits must not hold up anything
-else."""
+"""Connections to the other brokers. There is one per broker and purpose, so a waiting request blocks no other kind."""
 
 from __future__ import annotations
 
@@ -17,28 +16,26 @@ if TYPE_CHECKING:
 
 
 class Ways(Protocol):
-    """To other brokers: a `Network`, or one with TLS and a login (secured.py)."""
+    """The network between brokers: a plain `Network`, or one with TLS and SASL (secured.py)."""
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        """Raises: OSError."""
+        """Connect and return a stream, or raise OSError."""
 
     async def reach(self, host: str, port: int) -> Transport:
-        """Raises: OSError."""
+        """Connect and return a transport for a poller, or raise OSError."""
 
 
-def _no_way(broker_id: int, protocol: str) -> Connect:
-    """Rather no connection than one without protection."""
+def _no_listener(broker_id: int, protocol: str) -> Connect:
+    """Return a connect function that always fails. Falling back to another listener could bypass security."""
 
     async def connect(_host: str, _port: int) -> trio.abc.Stream:
-        raise OSError(
-            f"broker {broker_id} has no listener with {protocol}, by which this one talks to others"
-        )
+        raise OSError(f"broker {broker_id} has no listener for the inter-broker security protocol {protocol}")
 
     return connect
 
 
 class Peers:
-    """ways: speak the security protocol that `between` says."""
+    """The source of connections to other brokers. `network` must use the security protocol of `inter_broker`."""
 
     def __init__(
         self, broker_id: int, ways: Ways, image: Callable[[], ClusterImage], between: BetweenBrokers
@@ -47,30 +44,33 @@ class Peers:
         self._connect = ways.connect
         self.reach = ways.reach
         self._image = image
-        self._between = between
-        self._shared: dict[tuple[str, int, str], Peer] = {}  # by address and purpose
+        self._inter_broker = between
+        self._shared: dict[tuple[str, int, str], Peer] = {}  # by host, port and purpose
 
     def shared(self, broker_id: int, purpose: str) -> Peer:
-        """The one connection for this purpose. Raises: OSError if that broker is not alive."""
+        """Return the shared connection for this purpose. Raise OSError if the broker is not registered."""
         broker = self._image().brokers.get(broker_id)
         if broker is None:
-            raise OSError(f"broker {broker_id} is not there")
+            raise OSError(f"broker {broker_id} is not registered")
         peer = self.to(broker, purpose)
         return self._shared.setdefault((peer.host, peer.port, purpose), peer)
 
     def to(self, broker: BrokerImage, purpose: str = "controller") -> Peer:
-        """A connection of the caller's own."""
-        from pykbroker.server.peers.peer import Peer  # a broker that is alone needs none
+        """Return a new connection, which the caller must close."""
+        # Imported late, because a standalone broker never needs it.
+        from pykbroker.server.peers.peer import Peer
 
-        name, protocol = self._between
-        fitting = [each for each in broker.endpoints if each.protocol == protocol]
-        found = next((each for each in fitting if each.listener == name), fitting[0] if fitting else None)
+        name, protocol = self._inter_broker
+        matching = [each for each in broker.endpoints if each.protocol == protocol]
+        endpoint = next(
+            (each for each in matching if each.listener == name), matching[0] if matching else None
+        )
         client_id = f"broker-{self._broker_id}-{purpose}"
-        if found is None:
-            return Peer(_no_way(broker.id, protocol), broker.endpoints[0].host, 0, client_id)
-        return Peer(self._connect, found.host, found.port, client_id)
+        if endpoint is None:
+            return Peer(_no_listener(broker.id, protocol), broker.endpoints[0].host, 0, client_id)
+        return Peer(self._connect, endpoint.host, endpoint.port, client_id)
 
     async def aclose(self) -> None:
-        """The shared ones."""
+        """Close the shared connections."""
         for peer in self._shared.values():
             await peer.aclose()

@@ -1,5 +1,6 @@
-"""What a broker asks of the controller when that is another one, as requests: CreateTopics, AlterPartition and
-ControlledShutdown.
+"""A broker's requests to a remote controller: CreateTopics, AlterPartition and ControlledShutdown.
+
+Each function raises OSError if the controller is unreachable.
 """
 
 from __future__ import annotations
@@ -38,14 +39,14 @@ TIMEOUT_MS = 30_000
 
 
 async def create_topics(controller: Peer, topics: Sequence[NewTopic]) -> list[ApiError | None]:
-    """For each, in order, None when it is created, or why not. Raises: OSError."""
+    """Create the topics, close the connection, and return an error or None for each topic."""
     request = CreateTopicsRequest(topics=[_topic(each) for each in topics], timeout_ms=TIMEOUT_MS)
     try:
-        answer = await controller.ask(CREATE_TOPICS, request)
+        response = await controller.ask(CREATE_TOPICS, request)
     finally:
         await controller.aclose()
-    codes = {row.name: row for row in answer.topics}
-    return [_told(codes.get(each.name)) for each in topics]
+    results = {row.name: row for row in response.topics}
+    return [_topic_error(results.get(each.name)) for each in topics]
 
 
 def _topic(topic: NewTopic) -> CreatableTopic:
@@ -61,9 +62,9 @@ def _topic(topic: NewTopic) -> CreatableTopic:
     )
 
 
-def _told(row: CreatableTopicResult | None) -> ApiError | None:
+def _topic_error(row: CreatableTopicResult | None) -> ApiError | None:
     if row is None:
-        return ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "the controller has not answered for it")
+        return ApiError(ErrorCode.UNKNOWN_SERVER_ERROR, "The controller's response omits this topic.")
     if not row.error_code:
         return None
     return ApiError(ErrorCode(row.error_code), row.error_message)
@@ -73,29 +74,29 @@ async def alter_isr(
     controller: Peer,
     broker_id: int,
     broker_epoch: int,
-    wanted: Mapping[TopicIdPartition, IsrChange],
+    changes: Mapping[TopicIdPartition, IsrChange],
     timeout_s: float,
 ) -> dict[TopicIdPartition, PartitionImage | ErrorCode]:
-    """As Leaders.alter_isr, but the states lack the replicas, and what the controller has not answered is missing.
+    """Request ISR changes, and return the new state or an error for each partition in the response.
 
-    Raises: OSError.
+    The states have no replica lists. If the whole request fails with an error code, the result is empty.
     """
     topics = [
-        RequestTopicData(topic_id=topic_id, partitions=[_isr_wanted(index, change)])
-        for (topic_id, index), change in wanted.items()
+        RequestTopicData(topic_id=topic_id, partitions=[_isr_request(index, change)])
+        for (topic_id, index), change in changes.items()
     ]
     request = AlterPartitionRequest(broker_id=broker_id, broker_epoch=broker_epoch, topics=topics)
-    answer = await controller.ask(ALTER_PARTITION, request, timeout_s)
-    if answer.error_code:
+    response = await controller.ask(ALTER_PARTITION, request, timeout_s)
+    if response.error_code:
         return {}
     return {
-        (bytes(topic.topic_id), row.partition_index): _isr_told(row)
-        for topic in answer.topics
+        (bytes(topic.topic_id), row.partition_index): _isr_result(row)
+        for topic in response.topics
         for row in topic.partitions
     }
 
 
-def _isr_wanted(index: int, change: IsrChange) -> RequestPartitionData:
+def _isr_request(index: int, change: IsrChange) -> RequestPartitionData:
     return RequestPartitionData(
         partition_index=index,
         leader_epoch=change.leader_epoch,
@@ -107,7 +108,7 @@ def _isr_wanted(index: int, change: IsrChange) -> RequestPartitionData:
     )
 
 
-def _isr_told(row: ResponsePartitionData) -> PartitionImage | ErrorCode:
+def _isr_result(row: ResponsePartitionData) -> PartitionImage | ErrorCode:
     if row.error_code:
         return ErrorCode(row.error_code)
     return PartitionImage(
@@ -116,8 +117,10 @@ def _isr_told(row: ResponsePartitionData) -> PartitionImage | ErrorCode:
 
 
 async def leave(controller: Peer, broker_id: int, broker_epoch: int) -> None:
-    """Have others lead what this broker leads, since it is about to stop. Raises: ApiError, OSError."""
+    """Ask the controller to move this broker's leaderships before it shuts down. Raise ApiError if it refuses."""
     request = ControlledShutdownRequest(broker_id=broker_id, broker_epoch=broker_epoch)
-    answer = await controller.ask(CONTROLLED_SHUTDOWN, request)
-    if answer.error_code:
-        raise ApiError(ErrorCode(answer.error_code), "the controller refuses")
+    response = await controller.ask(CONTROLLED_SHUTDOWN, request)
+    if response.error_code:
+        raise ApiError(
+            ErrorCode(response.error_code), "the controller rejected the ControlledShutdown request"
+        )

@@ -1,4 +1,7 @@
-"""What brokers ask about each other's logs, as requests: Fetch, and ListOffsets for where a log begins and ends."""
+"""Inter-broker requests about logs: Fetch, and ListOffsets for a log's start and end.
+
+Each function raises OSError if the peer is unreachable.
+"""
 
 from __future__ import annotations
 
@@ -19,41 +22,44 @@ from wire.messages.list_offsets import (
 
 FETCH = PeerRequest(FetchRequest, FetchResponse, 17)
 LIST_OFFSETS = PeerRequest(ListOffsetsRequest, ListOffsetsResponse, 8)
-CONSUMER = -1  # replica id of who reads committed records alone
-DEBUGGING = -2  # replica id that followers answer as well
-LATEST = -1  # timestamp that asks for a log's end
+CONSUMER_REPLICA_ID = -1  # the replica ID that gets the high watermark
+DEBUGGING_REPLICA_ID = -2  # the replica ID that followers respond to as well
+LATEST = -1  # the timestamp that requests the end of the log
 UNKNOWN = -1  # leader epoch
 
-LogEnd = tuple[int, int]  # leader epoch of the last record, offset behind it
+LogEnd = tuple[int, int]  # (leader epoch of the last record, log end offset)
 
 
 async def log_ends(
-    peer: Peer, places: Iterable[TopicPartition], timeout_s: float, knows_epochs: bool = False
+    peer: Peer, partitions: Iterable[TopicPartition], timeout_s: float, knows_epochs: bool = False
 ) -> Mapping[TopicPartition, LogEnd]:
-    """How far the logs of these partitions go there, led or followed; without those that it does not have.
+    """Return the log ends of the peer's leader and follower replicas. Partitions that it does not have are omitted.
 
-    knows_epochs: it answers with the epoch of the last record. A Kafka does so with the partition's. Raises: OSError.
+    Args:
+        knows_epochs: The peer reports the epoch of the last record. Apache Kafka reports the partition's current epoch.
     """
     return {
-        place: (row.leader_epoch if knows_epochs else UNKNOWN, row.offset)
-        for place, row in (await latest(peer, DEBUGGING, places, timeout_s)).items()
+        partition: (row.leader_epoch if knows_epochs else UNKNOWN, row.offset)
+        for partition, row in (
+            await list_latest_offsets(peer, DEBUGGING_REPLICA_ID, partitions, timeout_s)
+        ).items()
     }
 
 
 async def high_watermarks(
-    peer: Peer, places: Iterable[TopicPartition], timeout_s: float
+    peer: Peer, partitions: Iterable[TopicPartition], timeout_s: float
 ) -> Mapping[TopicPartition, int]:
-    """Of those partitions among these that the peer leads. Raises: OSError."""
-    rows = await latest(peer, CONSUMER, places, timeout_s)
-    return {place: row.offset for place, row in rows.items()}
+    """Return the high watermarks of those partitions that the peer leads."""
+    rows = await list_latest_offsets(peer, CONSUMER_REPLICA_ID, partitions, timeout_s)
+    return {partition: row.offset for partition, row in rows.items()}
 
 
-async def latest(
-    peer: Peer, replica_id: int, places: Iterable[TopicPartition], timeout_s: float
+async def list_latest_offsets(
+    peer: Peer, replica_id: int, partitions: Iterable[TopicPartition], timeout_s: float
 ) -> Mapping[TopicPartition, ListOffsetsPartitionResponse]:
-    """What it answers without an error. replica_id: as whom it is asked. Raises: OSError."""
+    """Request the latest offsets as `replica_id`, and return the results that have no error."""
     topics: dict[str, list[ListOffsetsPartition]] = {}
-    for topic, index in places:
+    for topic, index in partitions:
         topics.setdefault(topic, []).append(ListOffsetsPartition(partition_index=index, timestamp=LATEST))
     request = ListOffsetsRequest(
         replica_id=replica_id,
@@ -71,17 +77,17 @@ async def latest(
 async def offset_at_leader(
     peer: Peer, follower_id: int, topic: str, index: int, leader_epoch: int, timestamp: int
 ) -> int:
-    """An offset as the partition's leader tells it to one that follows. Raises: ApiError, OSError."""
-    wanted = ListOffsetsPartition(
+    """Look up an offset at the partition's leader, as a follower. Raise ApiError if the leader returns an error."""
+    query = ListOffsetsPartition(
         partition_index=index, current_leader_epoch=leader_epoch, timestamp=timestamp
     )
     request = ListOffsetsRequest(
-        replica_id=follower_id, topics=[ListOffsetsTopic(name=topic, partitions=[wanted])]
+        replica_id=follower_id, topics=[ListOffsetsTopic(name=topic, partitions=[query])]
     )
     response = await peer.ask(LIST_OFFSETS, request)
     row = next((row for each in response.topics for row in each.partitions), None)
-    if row is None:  # whoever listens there now
-        raise OSError(f"it says nothing of {topic}-{index}")
+    if row is None:  # Something else may be listening at that address now.
+        raise OSError(f"the ListOffsets response omits {topic}-{index}")
     if row.error_code:
         raise ApiError(ErrorCode(row.error_code))
     return int(row.offset)

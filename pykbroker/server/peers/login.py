@@ -1,4 +1,4 @@
-"""How this broker logs in at others of its cluster."""
+"""SASL authentication of this broker to other brokers. Kafka counterpart: SaslClientAuthenticator."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ AUTHENTICATE = PeerRequest(SaslAuthenticateRequest, SaslAuthenticateResponse, 1)
 
 
 def brokers_login(settings: ListenerSettings, mechanism: str, world: World) -> OwnLogin:
-    """settings: of the listener on which brokers talk to each other, for this mechanism. Raises: ConfigError."""
+    """Return the credentials in the inter-broker listener's settings for this mechanism, or raise ConfigError."""
     if mechanism == "OAUTHBEARER":
-        from pykbroker.server.peers.own_tokens import token_login  # nothing that others should pay for
+        from pykbroker.server.peers.own_tokens import token_login
 
         return token_login(settings, world)
     name = "sasl.jaas.config"
@@ -33,39 +33,36 @@ def brokers_login(settings: ListenerSettings, mechanism: str, world: World) -> O
 
 
 async def log_in(
-    stream: trio.abc.Stream, own: OwnLogin, threads: Threads, host: str, port: int, client_id: str
+    stream: trio.abc.Stream, credentials: OwnLogin, threads: Threads, host: str, port: int, client_id: str
 ) -> None:
-    """Afterwards the stream is for requests. host, port: for messages.
-
-    Raises: Unreachable, and the stream is closed.
-    """
+    """Authenticate on the stream, or close it and raise Unreachable. `host` and `port` are for error messages."""
 
     async def connected(_host: str, _port: int) -> trio.abc.Stream:
         return stream
 
     peer = Peer(connected, host, port, client_id)
-    answer = await peer.ask(HANDSHAKE, SaslHandshakeRequest(mechanism=own.mechanism))
-    if answer.error_code:
-        await refuse(
-            peer, f"it does not offer {own.mechanism}, but {', '.join(answer.mechanisms) or 'nothing'}"
+    response = await peer.ask(HANDSHAKE, SaslHandshakeRequest(mechanism=credentials.mechanism))
+    if response.error_code:
+        await close_and_raise(
+            peer,
+            f"mechanism {credentials.mechanism} is not enabled (enabled: {', '.join(response.mechanisms) or 'none'})",
         )
     try:
-        begun = own.begin()
-        login = await begun if isinstance(begun, Awaitable) else begun
+        pending = credentials.begin()
+        login = await pending if isinstance(pending, Awaitable) else pending
     except OSError as error:
-        await refuse(peer, str(error))
+        await close_and_raise(peer, str(error))
     message: bytes | None = login.first()
     while message is not None:
         reply = await peer.ask(AUTHENTICATE, SaslAuthenticateRequest(auth_bytes=message))
         if reply.error_code:
-            await refuse(peer, reply.error_message or f"error {reply.error_code}")
+            await close_and_raise(peer, reply.error_message or f"error {reply.error_code}")
         try:
             message = await threads.run(login.answer, bytes(reply.auth_bytes))
         except Unproven as error:
-            await refuse(peer, str(error))
+            await close_and_raise(peer, str(error))
 
 
-async def refuse(peer: Peer, reason: str) -> NoReturn:
-    """Raises: Unreachable."""
+async def close_and_raise(peer: Peer, reason: str) -> NoReturn:
     await peer.aclose()
-    raise Unreachable(f"{peer.host}:{peer.port}: the login failed: {reason}")
+    raise Unreachable(f"{peer.host}:{peer.port}: SASL authentication failed: {reason}")

@@ -1,6 +1,7 @@
-"""What a controller orders the other brokers to do, as requests: LeaderAndIsr, UpdateMetadata, StopReplica.
+"""Builders for the controller requests: LeaderAndIsr, UpdateMetadata and StopReplica.
 
-In the form of Kafka 3.9, whose brokers may be among them. order_sender.py decides when which of them is sent.
+They use the versions of Kafka 3.9, whose brokers can be in the cluster. server/controller/order_sender.py decides when
+to send them. Kafka counterpart: AbstractControllerBrokerRequestBatch.
 """
 
 from __future__ import annotations
@@ -35,9 +36,9 @@ from wire.messages.update_metadata import (
 )
 
 SIGN_OF_LIFE = PeerRequest(ApiVersionsRequest, ApiVersionsResponse, 0)
-DELETED = -2  # leader of a partition that is being deleted (LeaderAndIsr.LeaderDuringDelete)
+DELETED = -2  # the leader of a partition that is being deleted (LeaderAndIsr.LeaderDuringDelete)
 SECURITY_PROTOCOLS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
-UNKNOWN, FULL = 0, 2  # types of an UpdateMetadata
+UNKNOWN, FULL = 0, 2  # the UpdateMetadata types
 LEADER_AND_ISR = PeerRequest(LeaderAndIsrRequest, LeaderAndIsrResponse, 7)
 UPDATE_METADATA = PeerRequest(UpdateMetadataRequest, UpdateMetadataResponse, 8)
 STOP_REPLICA = PeerRequest(StopReplicaRequest, StopReplicaResponse, 4)
@@ -47,7 +48,7 @@ Answer = TypeVar("Answer", LeaderAndIsrResponse, UpdateMetadataResponse, StopRep
 
 
 class Head(TypedDict):
-    """What the three have in common."""
+    """The fields that all three requests share."""
 
     controller_id: int
     controller_epoch: int
@@ -72,7 +73,8 @@ def leader_and_isr(
                 replicas=list(each.replicas),
                 adding_replicas=list(each.adding),
                 removing_replicas=list(each.removing),
-                is_new=old.controller_epoch != 0 and not held(old.partition(name, each.index), broker_id),
+                is_new=old.controller_epoch != 0
+                and not has_replica(old.partition(name, each.index), broker_id),
                 leader_recovery_state=each.leader_recovery_state,
             )
         )
@@ -92,16 +94,16 @@ def leader_and_isr(
     )
 
 
-def held(partition: PartitionImage | None, broker_id: int) -> bool:
+def has_replica(partition: PartitionImage | None, broker_id: int) -> bool:
     return partition is not None and broker_id in partition.replicas
 
 
 def update_metadata(head: Head, old: ClusterImage, new: ClusterImage) -> UpdateMetadataRequest:
-    """All live brokers, and the partitions that are others; those of deleted topics with a leader that says so."""
-    first = not old.controller_epoch
+    """Build a request with all live brokers and the changed partitions. Deleted partitions have LEADER_DURING_DELETE."""
+    is_first = not old.controller_epoch
     return UpdateMetadataRequest(
         **head,
-        type=FULL if first else UNKNOWN,
+        type=FULL if is_first else UNKNOWN,
         topic_states=[
             UpdateMetadataTopicState(
                 topic_name=topic.name,
@@ -120,13 +122,13 @@ def update_metadata(head: Head, old: ClusterImage, new: ClusterImage) -> UpdateM
                     for each in partitions
                 ],
             )
-            for topic, partitions in told_topics(old, new)
+            for topic, partitions in changed_topics(old, new)
         ],
         live_brokers=[broker_of(each) for each in new.brokers.values()],
     )
 
 
-def told_topics(old: ClusterImage, new: ClusterImage) -> Iterator[tuple[TopicImage, list[PartitionImage]]]:
+def changed_topics(old: ClusterImage, new: ClusterImage) -> Iterator[tuple[TopicImage, list[PartitionImage]]]:
     for name, topic in old.topics.items():
         after = new.topics.get(name)
         if after is None or after.topic_id != topic.topic_id:

@@ -1,6 +1,6 @@
-"""Who logs in at a broker, and how: this broker at others, or a command at the one that it asks.
+"""The client side of SASL, for a broker that connects to another, and for a command that connects to a broker.
 
-User and password stand in JAAS settings: username="..." password="..." of the mechanism's login module.
+The credentials are the `username` and `password` options of the mechanism's JAAS login module.
 """
 
 from __future__ import annotations
@@ -20,20 +20,24 @@ NONCE_BYTES = 17
 
 
 class OwnLogin(NamedTuple):
-    """How somebody logs in. begin: makes the messages of one login; it may have to be awaited, and then raises OSError."""
+    """A SASL mechanism and its credentials.
+
+    Attributes:
+        create_client: Returns the `SaslClient` for one connection, or an awaitable of it that can raise OSError.
+    """
 
     mechanism: str
     begin: Callable[[], ClientLogin | Awaitable[ClientLogin]]
 
 
 def own_login(jaas: str | None, setting: str, mechanism: str, clock: Clock) -> OwnLogin:
-    """By JAAS settings. setting: where they stand. Raises: ConfigError."""
+    """Return the credentials in a JAAS config, or raise ConfigError for `setting`."""
     module = PLAIN_MODULE if mechanism == "PLAIN" else SCRAM_MODULE
     options = options_of(jaas, setting, module)
     user, password = options.get("username"), options.get("password")
     if not user or not password:
         fix = (
-            f"it does not say who logs in at brokers by {mechanism}; give"
+            f"the {mechanism} user name or password is missing; give"
             f' {module} required username="NAME" password="PASSWORD";'
         )
         raise ConfigError(setting, "[hidden]", fix)
@@ -41,12 +45,12 @@ def own_login(jaas: str | None, setting: str, mechanism: str, clock: Clock) -> O
 
 
 def login_of(mechanism: str, user: str, password: str, clock: Clock, by_token: bool = False) -> OwnLogin:
-    """by_token: user and password are those of a delegation token. Raises: ConfigError."""
+    """Return the credentials for PLAIN or SCRAM. With `by_token`, they are a delegation token's ID and HMAC."""
     if mechanism == "PLAIN":
         return OwnLogin(mechanism, lambda: PlainClient(user, password))
     if mechanism not in HASHES:
         raise ConfigError(
-            "sasl.mechanism", mechanism, f"not served; give PLAIN or one of {', '.join(HASHES)}"
+            "sasl.mechanism", mechanism, f"not supported; give PLAIN or one of {', '.join(HASHES)}"
         )
     extensions = "tokenauth=true" if by_token else ""
 

@@ -1,11 +1,11 @@
-"""The tokens of an identity provider by which this broker logs in at others: OAUTHBEARER, the client's side.
+"""The client side of SASL/OAUTHBEARER: getting the token with which this broker authenticates to others.
 
-    sasl.oauthbearer.token.endpoint.url=https://idp/token        asked with an id and a secret (client credentials, RFC 6749)
-    sasl.oauthbearer.token.endpoint.url=file:///run/token.jwt    somebody else puts it there, and a new one in time
-    no URL, and options unsecuredLogin... of the login module    made here, without a signature
+    sasl.oauthbearer.token.endpoint.url=https://idp/token        requested with client credentials (RFC 6749)
+    sasl.oauthbearer.token.endpoint.url=file:///run/token.jwt    read from a file that another process keeps current
+    no URL, and the login module's unsecuredLogin... options     created here, unsigned
 
-A token is used again until most of its life is over (sasl.login.refresh.window.factor). If no new one is to be had then, the
-old one serves to its end. After a failure the provider is left alone for a while, however many connections want a token.
+A token is reused for most of its lifetime (`sasl.login.refresh.window.factor`). If the refresh fails, it is used until
+it expires. After a failure, all connections share one backoff before the provider is contacted again.
 
 Kafka counterparts: OAuthBearerSaslClient, ClientCredentialsJwtRetriever, FileJwtRetriever.
 """
@@ -35,7 +35,7 @@ MECHANISM = "OAUTHBEARER"
 
 
 class TokenClient:
-    """The messages of one login (`ClientLogin`)."""
+    """The `SaslClient` for one OAUTHBEARER authentication."""
 
     def __init__(self, token: str, extensions: Mapping[str, str] = {}) -> None:
         pairs = {"auth": f"Bearer {token}", **extensions}
@@ -47,12 +47,12 @@ class TokenClient:
         return self._first
 
     def answer(self, data: bytes) -> bytes | None:
-        """The broker says nothing if the token is good, and else waits for a word to say more."""
+        """Finish on an empty challenge. Acknowledge an error challenge, after which the broker reports the failure."""
         return b"\x01" if data else None
 
 
 class TokenRequest(NamedTuple):
-    """How a provider is asked for a token. form, headers: None: the token is in a file."""
+    """How to get a token. `form` and `headers` are None if it is read from a file."""
 
     place: Place
     form: Mapping[str, str] | None
@@ -64,74 +64,73 @@ class TokenRequest(NamedTuple):
         return f"<TokenRequest of a token from {self.place}>"
 
 
-class Pauses(NamedTuple):
-    """used_for: share of a token's life after which there is to be a new one."""
+class RefreshTiming(NamedTuple):
+    """When to get a new token: after `window_factor` of its lifetime, and with exponential backoff after failures."""
 
-    used_for: float
+    window_factor: float
     backoff_ms: int
-    most_backoff_ms: int
+    max_backoff_ms: int
 
 
 class OwnTokens:
-    """Those of one broker, or of one command."""
+    """The cached token of one broker or command."""
 
-    def __init__(self, request: TokenRequest, pauses: Pauses, world: World) -> None:
+    def __init__(self, request: TokenRequest, timing: RefreshTiming, world: World) -> None:
         self._request = request
-        self._pauses = pauses
+        self._timing = timing
         self._world = world
         self._token = ""
-        self._fresh_until_ms = self._ends_ms = 0
+        self._fresh_until_ms = self._expires_ms = 0
         self._failures = 0
         self._failure = ""
-        self._resting_until_s = 0.0
+        self._retry_at_s = 0.0
         self._lock = trio.Lock()
 
     async def client(self) -> TokenClient:
-        """Begins a login. Raises: OSError when there is no token to be had."""
+        """Return a SASL client with the current token. Raise OSError if no token is available."""
         token, _ = await self.current()
         return TokenClient(token)
 
     async def current(self) -> tuple[str, int]:
-        """The token, and the time in ms when it ends. Raises: OSError when there is none to be had."""
+        """Return the token and its expiry time in milliseconds. Raise OSError if no token is available."""
         async with self._lock:
             if self._world.clock.now_ms() >= self._fresh_until_ms:
-                await self._renew()
-            return self._token, self._ends_ms
+                await self._refresh()
+            return self._token, self._expires_ms
 
-    async def _renew(self) -> None:
+    async def _refresh(self) -> None:
         try:
-            if trio.current_time() < self._resting_until_s:
+            if trio.current_time() < self._retry_at_s:
                 raise OSError(self._failure)
-            await self._get()
+            await self._fetch()
         except OSError:
-            if self._world.clock.now_ms() >= self._ends_ms:
+            if self._world.clock.now_ms() >= self._expires_ms:
                 raise
 
-    async def _get(self) -> None:
-        """Raises: OSError."""
+    async def _fetch(self) -> None:
         now_ms = self._world.clock.now_ms()
         request = self._request
         try:
             document = await read_document(self._world, *request)
-            token, ends_ms = read_token(document, now_ms, is_answer=request.form is not None)
-            if ends_ms <= now_ms:
+            token, expires_ms = read_token(document, now_ms, is_answer=request.form is not None)
+            if expires_ms <= now_ms:
                 raise OSError("the token has expired")
         except OSError as error:
-            pauses = self._pauses
-            pause_ms = min(pauses.backoff_ms << min(self._failures, 30), pauses.most_backoff_ms)
+            timing = self._timing
+            delay_ms = min(timing.backoff_ms << min(self._failures, 30), timing.max_backoff_ms)
             self._failures += 1
-            self._resting_until_s = trio.current_time() + pause_ms / 1000
-            self._failure = f"no token from {request.place}: {error}"
+            self._retry_at_s = trio.current_time() + delay_ms / 1000
+            self._failure = f"failed to get a token from {request.place}: {error}"
             raise OSError(self._failure) from error
         self._failures = 0
-        self._token, self._ends_ms = token, ends_ms
-        self._fresh_until_ms = now_ms + int((ends_ms - now_ms) * self._pauses.used_for)
+        self._token, self._expires_ms = token, expires_ms
+        self._fresh_until_ms = now_ms + int((expires_ms - now_ms) * self._timing.window_factor)
 
 
 def read_token(document: bytes, now_ms: int, is_answer: bool) -> tuple[str, int]:
-    """The token and its end. is_answer: of a provider, in JSON; else it is the token itself.
+    """Return a token and its expiry time. The document is a provider's JSON response, or else the token itself.
 
-    Raises: OSError, with nothing of the document.
+    The OSError for an invalid document never quotes it, because it may contain secrets.
     """
     import json
 
@@ -142,18 +141,18 @@ def read_token(document: bytes, now_ms: int, is_answer: bool) -> tuple[str, int]
             answer = json.loads(token)
             token, lifetime_s = answer["access_token"], answer.get("expires_in")
         claims = parse_jwt(token).claims
-        ends_s = moment(claims, "exp")
+        expires_s = moment(claims, "exp")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, InvalidToken):
-        raise OSError("what came is no token") from None
-    if ends_s is None:
+        raise OSError("the content is not a valid token") from None
+    if expires_s is None:
         if not isinstance(lifetime_s, int | float):
-            raise OSError("the token does not say when it expires")
-        ends_s = now_ms / 1000 + lifetime_s
-    return token, int(ends_s * 1000)
+            raise OSError("the token has no expiry time")
+        expires_s = now_ms / 1000 + lifetime_s
+    return token, int(expires_s * 1000)
 
 
 def token_login(settings: ListenerSettings, world: World) -> OwnLogin:
-    """settings: of the listener on which brokers talk to each other, for this mechanism. Raises: ConfigError."""
+    """Return the OAUTHBEARER credentials in the inter-broker listener's settings, or raise ConfigError."""
     options = login_options(settings, OAUTH_MODULE)
     if settings.text(URL) or not asks_for_them(options):
         return OwnLogin(MECHANISM, own_tokens(settings, world).client)
@@ -169,10 +168,10 @@ def token_login(settings: ListenerSettings, world: World) -> OwnLogin:
 
 
 def own_tokens(settings: ListenerSettings, world: World) -> OwnTokens:
-    """settings: of the listener on which brokers talk to each other, for this mechanism. Raises: ConfigError."""
+    """Return the token cache for the configured endpoint, or raise ConfigError."""
     url = settings.text(URL)
     if not url:
-        fix = "whoever logs in by OAUTHBEARER needs a token: give the URL where one is to be had, or file:///PATH"
+        fix = "OAUTHBEARER authentication needs a token; give the URL of the token endpoint, or file:///PATH"
         raise ConfigError(settings.name(URL), "", fix)
     place = place_of(settings.name(URL), url)
     options = login_options(settings, OAUTH_MODULE)
@@ -181,25 +180,25 @@ def own_tokens(settings: ListenerSettings, world: World) -> OwnTokens:
         form, headers = credentials(settings, options)
     timeouts_ms = map(settings.parsed, ("sasl.login.connect.timeout.ms", "sasl.login.read.timeout.ms"))
     given_ms = [each for each in timeouts_ms if isinstance(each, int)]
-    pauses = Pauses(
+    timing = RefreshTiming(
         settings.number("sasl.login.refresh.window.factor"),
         settings.integer("sasl.login.retry.backoff.ms"),
         settings.integer("sasl.login.retry.backoff.max.ms"),
     )
     most_s = sum(given_ms) / 1000 if given_ms else MOST_S
-    return OwnTokens(TokenRequest(place, form, headers, trust_of(options), most_s), pauses, world)
+    return OwnTokens(TokenRequest(place, form, headers, trust_of(options), most_s), timing, world)
 
 
 def credentials(
     settings: ListenerSettings, options: Mapping[str, str]
 ) -> tuple[Mapping[str, str], Mapping[str, str]]:
-    """Form and headers. The settings come before the options of the login module. Raises: ConfigError."""
+    """Return the form and headers of a token request. Settings take precedence over the login module's options."""
     name = "sasl.oauthbearer.client.credentials.client.id"
     client_id = settings.text(name) or options.get("clientId")
     secret = settings.text("sasl.oauthbearer.client.credentials.client.secret") or options.get("clientSecret")
     scope = settings.text("sasl.oauthbearer.scope") or options.get("scope")
     if not client_id or not secret:
-        fix = "the identity provider wants to know who asks: give this, and the setting that ends in client.secret"
+        fix = "the identity provider needs client credentials; give this setting and the one that ends in client.secret"
         raise ConfigError(settings.name(name), client_id or "", fix)
     form = {"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})
     basic = b64encode(f"{client_id}:{secret}".encode()).decode()

@@ -1,8 +1,8 @@
-"""Requests to another broker: one connection, made when it is needed, and one request at a time.
+"""A client for another broker: one connection, opened on demand, with one request in flight.
 
-A request that fails in whatever way ends the connection, and the next one makes another: nobody can say what the other side
-made of it. So whoever asks must be able to ask again. Answers are bounded like requests of clients are: the peer may be
-anybody by now.
+Any failure closes the connection, and the next request opens a new one. The caller cannot know whether the peer
+processed a failed request, so requests must be safe to retry. Responses are limited in size like client requests,
+because anything could be listening at the address by now. Kafka counterpart: BrokerBlockingSender.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ import trio
 from wire.client_side import ClientSide, Request, Response
 from wire.errors import WireError
 
-LARGEST_ANSWER = 128 * 1024 * 1024  # bytes; a fetch answers 10 MiB and one batch
-PIECE_BYTES = 256 * 1024  # of one read; smaller and larger ones measured slower for a fetch
+LARGEST_ANSWER = 128 * 1024 * 1024  # A Fetch response has up to 10 MiB plus one batch.
+RECEIVE_BYTES = 256 * 1024  # per read; smaller and larger sizes measured slower for fetches
 
 
 class Unreachable(OSError):
-    """The peer could not be asked, or its answer makes no sense."""
+    """The request could not be sent, or the peer's response was missing or invalid."""
 
 
 class PeerRequest(NamedTuple, Generic[Request, Response]):
-    """A request in the version in which brokers send it to each other."""
+    """An API and the version that brokers use among themselves."""
 
     request: type[Request]
     response: type[Response]
@@ -31,32 +31,32 @@ class PeerRequest(NamedTuple, Generic[Request, Response]):
 
 
 class Connect(Protocol):
-    """Network.connect."""
+    """The signature of `Network.connect`."""
 
     async def __call__(self, host: str, port: int, /) -> trio.abc.Stream: ...
 
 
 class Peer(trio.abc.AsyncResource):
-    """client_id: by which the other broker's log and quotas know this one."""
+    """A connection to another broker. `client_id` identifies this broker in the peer's logs and quotas."""
 
     def __init__(self, connect: Connect, host: str, port: int, client_id: str) -> None:
         self.host, self.port = host, port
         self._connect = connect
         self.client_id = client_id
         self._stream: trio.abc.Stream | None = None
-        self._side: ClientSide  # of the connection that there is
-        self._turn = trio.Lock()
+        self._protocol: ClientSide  # the state of the current connection
+        self._lock = trio.Lock()
 
     async def ask(
         self, api: PeerRequest[Request, Response], request: Request, timeout_s: float = 30.0
     ) -> Response:
-        """The response. Raises: Unreachable."""
-        async with self._turn:
+        """Send a request and return the response, or raise Unreachable."""
+        async with self._lock:
             try:
                 with trio.fail_after(timeout_s):
                     if self._stream is None:
                         self._stream = await self._connect(self.host, self.port)
-                        self._side = ClientSide(self.client_id, LARGEST_ANSWER)
+                        self._protocol = ClientSide(self.client_id, LARGEST_ANSWER)
                     return await self._exchange(self._stream, api, request)
             except trio.TooSlowError as error:
                 await self.aclose()
@@ -67,7 +67,9 @@ class Peer(trio.abc.AsyncResource):
                 raise Unreachable(f"{self.host}:{self.port}: {reason}") from error
             except WireError as error:
                 await self.aclose()
-                raise Unreachable(f"{self.host}:{self.port} does not speak as a broker: {error}") from error
+                raise Unreachable(
+                    f"{self.host}:{self.port} sent an invalid Kafka response: {error}"
+                ) from error
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await self.aclose()
@@ -76,10 +78,10 @@ class Peer(trio.abc.AsyncResource):
     async def _exchange(
         self, stream: trio.abc.Stream, api: PeerRequest[Request, Response], request: Request
     ) -> Response:
-        await stream.send_all(self._side.ask(api.request, api.version, request))
-        while data := await stream.receive_some(PIECE_BYTES):
-            if (answer := self._side.hear(data, api.response, api.version)) is not None:
-                return answer
+        await stream.send_all(self._protocol.ask(api.request, api.version, request))
+        while data := await stream.receive_some(RECEIVE_BYTES):
+            if (response := self._protocol.hear(data, api.response, api.version)) is not None:
+                return response
         raise Unreachable("the connection was closed")
 
     async def aclose(self) -> None:

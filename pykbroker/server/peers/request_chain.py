@@ -1,9 +1,9 @@
-"""A conversation with another broker: every answer is followed by the next request, with no task in between.
+"""A request loop without a task switch: each response directly triggers the next request.
 
-A follower asks its leader again as soon as it has taken in what came, some thousand times a second. A task that sends,
-waits and is woken costs as much as all that it does (docs/decisions/0005-one-poller.md). So both ends are served alike: the
-poller has whole frames handed to a function, and what the function returns is sent. The task that began the conversation
-sleeps until that function has nothing more to ask, or the connection fails.
+A follower fetches again as soon as it has appended a response, thousands of times a second. Waking a task for each
+response would cost as much as the work itself (docs/decisions/0005-one-poller.md). So the client side works like the
+server side: the poller passes complete frames to a callback, and sends what the callback returns. The task that started
+the loop sleeps until the callback has no more requests or the connection fails.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ LONGEST_SILENCE_S = 30.0
 UNBOUNDED = -1
 
 Reach = Callable[[str, int], Awaitable[Transport]]
-"""Network.reach."""
+"""The signature of `Network.connect_transport`."""
 
-GoOn = Callable[[Response], Request | None]
-"""Is given a response, and returns the next request; None for the end."""
+NextRequest = Callable[[Response], Request | None]
+"""Takes a response and returns the next request, or None to end the loop."""
 
 
 class RequestChain(Generic[Request, Response]):
-    """Requests of one kind to one broker, one at a time. The connection is made when it is needed, and anew after a failure.
+    """Requests of one API to one broker, one at a time. The connection is opened on demand, and again after a failure.
 
-    client_id: by which the other broker's log and quotas know this one.
+    `client_id` identifies this broker in the peer's logs and quotas.
     """
 
     def __init__(
@@ -48,28 +48,28 @@ class RequestChain(Generic[Request, Response]):
         client_id: str,
         api: PeerRequest[Request, Response],
     ) -> None:
-        self._reach = reach
+        self._connect_transport = reach
         self._poller = poller
         self._clock = clock
         self._host, self._port = host, port
         self._client_id = client_id
         self._api = api
         self._connection: Connection | None = None
-        self._side: ClientSide  # of the connection that there is
-        self._go_on: GoOn[Response, Request] = lambda response: None
-        self._over = trio.Event()
+        self._protocol: ClientSide  # the state of the current connection
+        self._next_request: NextRequest[Response, Request] = lambda response: None
+        self._finished = trio.Event()
         self._failure: str | None = None
 
-    async def hold(self, request: Request, go_on: GoOn[Response, Request]) -> None:
-        """Gives every answer to `go_on`, and returns when that asks for nothing more. Being cancelled ends the connection.
+    async def hold(self, request: Request, next_request: NextRequest[Response, Request]) -> None:
+        """Send `request`, and pass every response to `next_request` until that returns None.
 
-        Raises: Unreachable.
+        Raise Unreachable if the connection fails. Cancellation closes the connection.
         """
-        self._go_on, self._over, self._failure = go_on, trio.Event(), None
+        self._next_request, self._finished, self._failure = next_request, trio.Event(), None
         try:
             connection = self._connection or await self._connect()
-            connection.reply(self._framed(request))
-            await self._until_over()
+            connection.reply(self._encode(request))
+            await self._wait_finished()
         except OSError as error:
             self.close()
             raise Unreachable(f"{self._host}:{self._port}: {error}") from error
@@ -77,24 +77,24 @@ class RequestChain(Generic[Request, Response]):
             self.close()
             raise
 
-    async def _until_over(self) -> None:
-        """Raises: Unreachable."""
-        heard = -1
-        while heard != self._side.asked:
-            heard = self._side.asked
+    async def _wait_finished(self) -> None:
+        """Wait until the loop ends. Raise Unreachable if it fails, or makes no progress for a whole timeout."""
+        last_sent = -1
+        while last_sent != self._protocol.asked:
+            last_sent = self._protocol.asked
             with trio.move_on_after(LONGEST_SILENCE_S):
-                await self._over.wait()
+                await self._finished.wait()
                 if self._failure is not None:
                     raise Unreachable(self._failure)
                 return
-        raise Unreachable("no answer in time")
+        raise Unreachable(f"no response within {LONGEST_SILENCE_S:g} s")
 
     async def _connect(self) -> Connection:
         with trio.move_on_after(LONGEST_SILENCE_S) as scope:
-            transport = await self._reach(self._host, self._port)
+            transport = await self._connect_transport(self._host, self._port)
         if scope.cancelled_caught:
-            raise Unreachable("no connection in time")
-        self._side = ClientSide(self._client_id, LARGEST_ANSWER)
+            raise Unreachable(f"could not connect within {LONGEST_SILENCE_S:g} s")
+        self._protocol = ClientSide(self._client_id, LARGEST_ANSWER)
         connection = self._connection = Connection(
             transport,
             self,
@@ -105,12 +105,12 @@ class RequestChain(Generic[Request, Response]):
             Budget(UNBOUNDED, self._clock),
             "the limit",
         )
-        connection.on_close = self._forget
+        connection.on_close = self._on_close
         connection.on_more = lambda connection: self._poller.again(connection.transport.fileno())
         self._poller.add(transport.fileno(), connection.on_ready)
         return connection
 
-    def _forget(self, connection: Connection) -> None:
+    def _on_close(self, connection: Connection) -> None:
         self._poller.remove(connection.transport.fileno())
         self._connection = None
 
@@ -118,28 +118,28 @@ class RequestChain(Generic[Request, Response]):
         if self._connection is not None:
             self._connection.close()
 
-    def _framed(self, request: Request) -> Answer:
-        return [self._side.ask(self._api.request, self._api.version, request)]
+    def _encode(self, request: Request) -> Answer:
+        return [self._protocol.ask(self._api.request, self._api.version, request)]
 
-    # What the connection asks of its service.
+    # The `Service` interface, which the connection calls.
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> Answer | None:
-        """The next request. Raises: ProtocolError."""
+        """Process a response, and return the next request. Raise ProtocolError if the response is invalid."""
         try:
-            response = self._side.read(buffer, start, end, self._api.response, self._api.version)
+            response = self._protocol.read(buffer, start, end, self._api.response, self._api.version)
         except (WireError, UnicodeDecodeError, IndexError) as error:
-            raise ProtocolError(f"it does not speak as a broker: {error}") from None
-        request = self._go_on(response)
+            raise ProtocolError(f"invalid Kafka response: {error}") from None
+        request = self._next_request(response)
         if request is None:
-            self._over.set()
+            self._finished.set()
             return None
-        return self._framed(request)
+        return self._encode(request)
 
     def closed(self, connection: Connection, reason: str | None) -> None:
-        if not self._over.is_set():
+        if not self._finished.is_set():
             self._failure = reason or "the connection was closed"
-            self._over.set()
+            self._finished.set()
 
 
 def no_tasks(*_: object) -> None:
-    raise AssertionError("a conversation goes on at once")
+    raise AssertionError("a request chain never starts a task")

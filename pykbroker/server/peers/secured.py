@@ -1,7 +1,7 @@
-"""Connections to other brokers with what stands in front of their requests: TLS, and a login.
+"""Inter-broker connections with TLS and SASL. Kafka counterparts: SslChannelBuilder, SaslChannelBuilder.
 
-It does for brokers what `Network` does: `connect` for who may wait, `reach` for who leaves the waiting to a poller. Where
-brokers talk in the clear nothing of this is there.
+Like `Network`, this provides `connect` for tasks and `connect_transport` for a poller. PLAINTEXT clusters do not import
+it.
 """
 
 from __future__ import annotations
@@ -31,11 +31,17 @@ if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
 
 LogIn = Callable[[trio.abc.Stream, str, int], "Awaitable[None]"]
-"""log_in(stream, host, port): afterwards the stream is for requests. Raises: OSError, and the stream is closed."""
+"""Authenticates on (stream, host, port), or closes the stream and raises OSError."""
 
 
 class Secured:
-    """tls: the certificates as they are now; None: no TLS. log_in: None: no login. poller: of what was reached."""
+    """A network whose connections have completed TLS and SASL. Connecting raises OSError if either fails.
+
+    Args:
+        tls: Returns the current TLS context. None disables TLS.
+        authenticate: None disables SASL.
+        poller: Returns the poller for `connect_transport`.
+    """
 
     def __init__(
         self,
@@ -46,11 +52,10 @@ class Secured:
     ) -> None:
         self._network, self._threads = world.network, world.threads
         self._tls = tls
-        self._log_in = log_in
+        self._authenticate = log_in
         self._poller = poller
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        """Raises: OSError."""
         stream = await self._network.connect(host, port)
         try:
             if self._tls is not None:
@@ -58,13 +63,13 @@ class Secured:
                     stream, self._tls(), server_hostname=host, https_compatible=True
                 )
                 await secured.do_handshake()
-            if self._log_in is not None:
-                await self._log_in(stream, host, port)
+            if self._authenticate is not None:
+                await self._authenticate(stream, host, port)
         except trio.BrokenResourceError as error:
             await trio.aclose_forcefully(stream)
             cause = error.__cause__
             raise Unreachable(
-                no_tls(cause) if isinstance(cause, ssl.SSLError) else "it was closed"
+                describe_tls_error(cause) if isinstance(cause, ssl.SSLError) else "the connection was closed"
             ) from error
         except BaseException:
             await trio.aclose_forcefully(stream)
@@ -72,76 +77,75 @@ class Secured:
         return stream
 
     async def reach(self, host: str, port: int) -> Transport:
-        """Raises: OSError."""
         transport = await self._network.reach(host, port)
         try:
             if self._tls is not None:
                 context, poller = self._tls(), self._poller()
                 transport = await shake_hands(transport, context, poller, self._threads.run, server_name=host)
-            if self._log_in is not None:
+            if self._authenticate is not None:
                 stream = TransportStream(transport, self._poller())
                 try:
-                    await self._log_in(stream, host, port)
+                    await self._authenticate(stream, host, port)
                 except BaseException:
                     stream.close()
                     raise
                 stream.detach()
         except ssl.SSLError as error:
             transport.close()
-            raise Unreachable(no_tls(error)) from error
+            raise Unreachable(describe_tls_error(error)) from error
         except BaseException:
             transport.close()
             raise
         return transport
 
 
-def no_tls(error: ssl.SSLError) -> str:
-    """What a person can do about it."""
+def describe_tls_error(error: ssl.SSLError) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return refusal(error)
-    return f"no TLS with it: {error.reason or error}"
+    return f"TLS handshake failed: {error.reason or error}"
 
 
 def login_between(
     config: BrokerConfig, between: BetweenBrokers, world: World, client_id: str
 ) -> LogIn | None:
-    """How a broker logs in at others; None: they ask for no login. Raises: ConfigError; but a broker that keeps its znodes
-    itself needs no login of its own, since most of these have no others.
+    """Return the function that authenticates to other brokers, or None if the inter-broker listener has no SASL.
+
+    Missing credentials raise ConfigError, except with an embedded metadata store, where there usually are no other
+    brokers. The function then fails when it is used.
     """
     if not between.protocol.startswith("SASL_"):
         return None
     from pykbroker.server.peers.login import brokers_login, log_in
 
-    mechanism = mechanism_between(config, ListenerSettings(config, between.listener))
+    mechanism = inter_broker_mechanism(config, ListenerSettings(config, between.listener))
     try:
-        own = brokers_login(ListenerSettings(config, between.listener, mechanism), mechanism, world)
+        credentials = brokers_login(ListenerSettings(config, between.listener, mechanism), mechanism, world)
     except ConfigError as error:
         if config.value("zookeeper.connect"):
             raise
-        return partial(_cannot, str(error))
+        return partial(_fail_without_credentials, str(error))
 
-    async def enter(stream: trio.abc.Stream, host: str, port: int) -> None:
-        await log_in(stream, own, world.threads, host, port, client_id)
+    async def authenticate_stream(stream: trio.abc.Stream, host: str, port: int) -> None:
+        await log_in(stream, credentials, world.threads, host, port, client_id)
 
-    return enter
+    return authenticate_stream
 
 
-async def _cannot(reason: str, stream: trio.abc.Stream, _host: str, _port: int) -> None:
-    """Raises: Unreachable."""
+async def _fail_without_credentials(reason: str, stream: trio.abc.Stream, _host: str, _port: int) -> None:
     await trio.aclose_forcefully(stream)
-    raise Unreachable(f"this broker has no login for others: {reason}")
+    raise Unreachable(f"this broker has no inter-broker SASL credentials: {reason}")
 
 
-def mechanism_between(config: BrokerConfig, settings: ListenerSettings) -> str:
-    """sasl.mechanism.inter.broker.protocol; where nobody says it, the first that the listener offers."""
-    offered = settings.listing("sasl.enabled.mechanisms")
-    if config.is_set("sasl.mechanism.inter.broker.protocol") or not offered:
+def inter_broker_mechanism(config: BrokerConfig, settings: ListenerSettings) -> str:
+    """Return `sasl.mechanism.inter.broker.protocol`, or the listener's first mechanism if that is not set."""
+    enabled = settings.listing("sasl.enabled.mechanisms")
+    if config.is_set("sasl.mechanism.inter.broker.protocol") or not enabled:
         return config.text("sasl.mechanism.inter.broker.protocol") or ""
-    return offered[0]
+    return enabled[0]
 
 
 def ways_of_client(config: BrokerConfig, between: BetweenBrokers, world: World, client_id: str) -> Secured:
-    """For a command, which asks a broker by the settings by which brokers ask each other. Raises: ConfigError."""
+    """Return a network for a command that connects with the inter-broker settings, or raise ConfigError."""
     tls = None
     if between.protocol.endswith("SSL"):
         context = client_context(ListenerSettings(config, between.listener), world.files)
@@ -150,4 +154,4 @@ def ways_of_client(config: BrokerConfig, between: BetweenBrokers, world: World, 
 
 
 def no_poller() -> Poller:
-    raise AssertionError("a command waits itself")
+    raise AssertionError("commands have no poller")

@@ -1,4 +1,4 @@
-"""What is asked of the share coordinator on another broker, as requests (KIP-932: the APIs of Kafka's persister)."""
+"""Requests to the share coordinator on another broker (KIP-932). Kafka counterpart: PersisterStateManager."""
 
 from __future__ import annotations
 
@@ -33,8 +33,14 @@ def code_of(row: Any) -> ErrorCode:
 
 
 class ShareStateApi(NamedTuple):
-    """version: in which brokers ask it. topic, partition: structs of the request. fields: of a partition's row. result: of a
-    row of the answer. failed: the same of an error code."""
+    """How one kind of share state command maps to its API.
+
+    Attributes:
+        topic, partition: The request's struct classes.
+        fields: Returns the partition struct's fields for a command.
+        result: Converts a partition of the response to the command's result.
+        failed: Converts an error code to the command's result.
+    """
 
     request: Any
     version: int
@@ -63,7 +69,7 @@ def summary(row: read_share_group_state_summary.PartitionResult) -> Summary:
     )
 
 
-def written(command: WriteState) -> dict[str, Any]:
+def write_fields(command: WriteState) -> dict[str, Any]:
     return {
         "state_epoch": command.epoch,
         "leader_epoch": command.leader_epoch,
@@ -100,7 +106,7 @@ EXCHANGES: dict[type, ShareStateApi] = {
         1,
         write_share_group_state.WriteStateData,
         write_share_group_state.PartitionData,
-        written,
+        write_fields,
     ),
     DropState: ShareStateApi(
         delete_share_group_state.DeleteShareGroupStateRequest,
@@ -122,25 +128,25 @@ EXCHANGES: dict[type, ShareStateApi] = {
 
 
 def to_request(commands: Sequence[StateRequest]) -> Any:
-    """One request for commands of one kind and group."""
-    exchange = EXCHANGES[type(commands[0])]
+    """Build one request from commands of the same kind and group."""
+    api = EXCHANGES[type(commands[0])]
     topics: dict[bytes, list[Any]] = {}
     for command in commands:
-        row = exchange.partition(partition=command.key.partition, **exchange.fields(command))
+        row = api.partition(partition=command.key.partition, **api.fields(command))
         topics.setdefault(command.key.topic_id, []).append(row)
-    return exchange.request(
+    return api.request(
         group_id=commands[0].key.group_id,
-        topics=[exchange.topic(topic_id=topic_id, partitions=rows) for topic_id, rows in topics.items()],
+        topics=[api.topic(topic_id=topic_id, partitions=rows) for topic_id, rows in topics.items()],
     )
 
 
 def results(commands: Sequence[StateRequest], response: Any) -> list[Any]:
-    """For each command, as the coordinator's machine gives it."""
-    exchange = EXCHANGES[type(commands[0])]
-    found = {
-        (bytes(topic.topic_id), row.partition): exchange.result(row)
+    """Return the result of each command, in the form that a local coordinator returns."""
+    api = EXCHANGES[type(commands[0])]
+    by_partition = {
+        (bytes(topic.topic_id), row.partition): api.result(row)
         for topic in response.results
         for row in topic.partitions
     }
-    missing = exchange.failed(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    return [found.get((command.key.topic_id, command.key.partition), missing) for command in commands]
+    missing = api.failed(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    return [by_partition.get((command.key.topic_id, command.key.partition), missing) for command in commands]

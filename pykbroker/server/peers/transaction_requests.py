@@ -1,4 +1,7 @@
-"""What the coordinators of transactions ask of each other, as requests: AddPartitionsToTxn and WriteTxnMarkers."""
+"""Inter-broker requests for transactions: AddPartitionsToTxn and WriteTxnMarkers.
+
+Kafka counterparts: AddPartitionsToTxnManager, TransactionMarkerChannelManager.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
 
 ADD_PARTITIONS = PeerRequest(AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, 5)
 WRITE_MARKERS = PeerRequest(WriteTxnMarkersRequest, WriteTxnMarkersResponse, 2)
-OLD_WRITE_MARKERS = WRITE_MARKERS._replace(version=1)  # of Kafka 3.9
+OLD_WRITE_MARKERS = WRITE_MARKERS._replace(version=1)  # for Kafka 3.9
 
 
 def to_add(command: AddPartitions | VerifyPartitions) -> AddPartitionsToTxnTransaction:
@@ -48,7 +51,7 @@ def to_add(command: AddPartitions | VerifyPartitions) -> AddPartitionsToTxnTrans
 def answers(
     commands: Sequence[AddPartitions | VerifyPartitions], response: AddPartitionsToTxnResponse
 ) -> list[ErrorCode | list[ErrorCode]]:
-    """For each command. A transactional id may be among them twice, and a Kafka answers in an order of its own."""
+    """Return the result of each command. A transactional ID can occur twice, and Apache Kafka may reorder the results."""
     if response.error_code:
         return [ErrorCode(response.error_code)] * len(commands)
     results = list(response.results_by_transaction)
@@ -91,7 +94,7 @@ def to_write(ending: Ending, partitions: list[TopicPartition]) -> WritableTxnMar
 
 
 def codes_for(producer_ids: Iterable[int], response: WriteTxnMarkersResponse) -> list[Codes]:
-    """For each marker. A Kafka answers in an order of its own, and once where a producer has several."""
+    """Return the error codes for each marker. Apache Kafka may reorder the results, and merges those of one producer."""
     found: dict[int, Codes] = {}
     for marker in response.markers:
         codes = found.setdefault(marker.producer_id, {})

@@ -1,8 +1,9 @@
-"""Znodes that are missing or older may be lost, or `zookeeper.connect` names other servers than before.
+"""The check that tells lost metadata from a `zookeeper.connect` that points to the wrong store.
 
-Where they are lost, the logs bring them back at the place where they were. At another place a broker would begin a second
-life of its cluster: it would lead there what others lead at the former place, and what it acknowledged there would count as
-the latest when it comes back. So it does not start. Whoever means the new place says so with `pykbroker recover`.
+Metadata recovery is safe only in the store where the metadata used to be. In another store, the broker would fork its
+cluster: it would lead partitions that others lead in the original, and on its return the records that it had
+acknowledged would count as the latest. So startup fails instead. An operator who does want the new store runs
+`pykbroker recover`.
 """
 
 from __future__ import annotations
@@ -13,45 +14,52 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.znodes_copy import TRANSACTIONS, ZnodesCopy
 from zk.client import parse_connect
 
-FIRST_PICKED = 32768  # ports from here on are those that Linux and Docker pick, and other systems do so above
+MIN_EPHEMERAL_PORT = (
+    32768  # Linux and Docker assign ephemeral ports from here up. Other systems start higher.
+)
 
 
 def check_place(copy: ZnodesCopy, servers: str) -> None:
-    """Where no znodes were found, or older ones. copy: the latest one beside the logs. servers: `zookeeper.connect`, or "".
+    """Raise StartError if the local copy has topics or configs, and comes from a different store.
 
-    Raises: StartError if the broker had them elsewhere, and there was something in them.
+    Call this after finding the metadata lost or outdated. `servers` is `zookeeper.connect`, or empty for an embedded
+    store.
     """
     if not copy.znodes.keys() - {CONTROLLER_EPOCH} or not is_elsewhere(copy, servers):
         return
-    now = f"zookeeper.connect={servers}" if servers else "zookeeper.connect is not set"
-    former, fix = "in the broker itself", "leave that out"
+    current = f"zookeeper.connect={servers}" if servers else "zookeeper.connect is not set"
+    previous, fix = "in the broker itself", "remove the setting"
     if copy.servers:
-        former, fix = f"at {copy.servers}", "give that"
+        previous, fix = f"at {copy.servers}", "use that address"
     raise StartError(
-        f"{now}: the latest znodes are not there. The cluster of these logs had them {former}; {fix}, or copy them here"
-        " (docs/zookeeper.md). If they are lost, `pykbroker recover` with the same --data-dir, --config, --set and"
-        " --zookeeper makes them anew here",
+        f"{current}: this store lacks the cluster's latest metadata, which was last {previous}; {fix}, or copy the metadata"
+        " here (docs/zookeeper.md). If it is lost, run `pykbroker recover` with the same --data-dir, --config, --set and"
+        " --zookeeper to rebuild it here",
         ExitCode.CONFIG,
     )
 
 
 def is_elsewhere(copy: ZnodesCopy, servers: str) -> bool:
-    """An ensemble that has exchanged some of its servers is the same one. So is one on this machine whose port was picked by
-    the system both times: `pykbroker cluster` has another one at each start.
+    """Return whether `servers` names a different store than the one that the copy came from.
+
+    An ensemble that has replaced some of its servers is the same store. So is a loopback address with an ephemeral port
+    both times, because `pykbroker cluster` gets a new port at each start.
     """
-    was_own, is_own = copy.count.kind == TRANSACTIONS, not servers
-    if was_own or is_own:
-        return was_own != is_own
+    was_embedded, is_embedded = copy.count.kind == TRANSACTIONS, not servers
+    if was_embedded or is_embedded:
+        return was_embedded != is_embedded
     if not copy.servers:
-        return False  # a former commit did not say where
+        return False  # An earlier pykbroker version did not record the address.
     try:
-        (former, former_chroot), (now, chroot) = map(parse_connect, (copy.servers, servers))
-    except ValueError:  # nobody wrote that
+        (previous, previous_chroot), (current, chroot) = map(parse_connect, (copy.servers, servers))
+    except ValueError:  # The recorded address is corrupt.
         return False
-    is_same = {*former} & {*now} or (any(map(is_picked, former)) and any(map(is_picked, now)))
-    return former_chroot != chroot or not is_same
+    is_same = {*previous} & {*current} or (
+        any(map(is_ephemeral_loopback, previous)) and any(map(is_ephemeral_loopback, current))
+    )
+    return previous_chroot != chroot or not is_same
 
 
-def is_picked(server: tuple[str, int]) -> bool:
+def is_ephemeral_loopback(server: tuple[str, int]) -> bool:
     host, port = server
-    return host in LOOPBACK and port >= FIRST_PICKED
+    return host in LOOPBACK and port >= MIN_EPHEMERAL_PORT

@@ -1,8 +1,9 @@
-"""A broker that has lost logs takes itself out of their ISRs before it registers.
+"""Before it registers, a broker that has lost logs removes itself from their ISRs.
 
-Once it is registered any controller may elect it. What it decides stands in core/controller/partitions_without_logs.py, how
-it knows what is missing in log/replaced_disks.py. A start that finds all as it was pays one write to the znodes, and one to
-each log directory. After a stop that was not clean it also reads the znode of each topic.
+It cannot do so later, because any controller may elect a registered broker. log/replaced_disks.py detects which logs
+are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
+startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's
+znode.
 """
 
 from __future__ import annotations
@@ -38,29 +39,34 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-READ_AT_ONCE = 100  # topics
+MAX_CONCURRENT_TOPICS = 100
 
 
-Registered = Callable[[], Awaitable[Mapping[int, BrokerImage]]]
-"""Reads which brokers are. Raises: ZkError."""
+ReadBrokers = Callable[[], Awaitable[Mapping[int, BrokerImage]]]
+"""Reads the registered brokers."""
 
 
 class Begun(NamedTuple):
-    """A run. number: None if it could not be noted in the log directories, and then the life is not stated either (0)."""
+    """A run of the broker. If it could not be recorded in the log directories, `number` is None and `incarnation` is 0."""
 
     number: LastRun | None
     life: int = 0
 
 
 async def begin_run(
-    store: Store, broker_id: int, log_dirs: LogDirs, is_shared: bool, died: bool, registered: Registered
+    store: Store, broker_id: int, log_dirs: LogDirs, is_shared: bool, died: bool, registered: ReadBrokers
 ) -> Begun:
-    """Before the registration; `note_run` is to follow it. is_shared: the znodes are also those of other brokers. died: the
-    last run has not ended cleanly. Raises: StartError, ZkError.
+    """Leave the ISRs of lost logs, and start a new run. Call this before registering, and `record_run` afterwards.
+
+    Args:
+        is_shared: Other brokers use the same metadata store.
+
+    Raises:
+        StartError: The broker ID is in use, or the only replica of a partition is in a failed log directory.
     """
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):
-        raise registered_already(broker_id)  # what this one has lost says nothing of the logs of that one
+        raise registered_already(broker_id)  # The logs that this process lacks say nothing about the other's.
     if is_shared:
         last = await last_run(store, broker_id)
     else:
@@ -77,11 +83,11 @@ async def begin_run(
 
 
 def next_run(log_dirs: LogDirs, last: LastRun, lives_on: bool) -> Begun:
-    """`note_run` is to follow."""
+    """Record a new run in the log directories. `record_run` must follow."""
     try:
         return Begun(*replaced_disks.begin_run(log_dirs.files, log_dirs.dirs, last, lives_on))
-    except OSError as error:  # a full disk: the last run's number stays good for this one
-        logger.warning("the number of this run cannot be noted in log.dirs: %s", error)
+    except OSError as error:  # On a full disk, this run keeps the last run's number.
+        logger.warning("Failed to record the run number in the log directories: %s", error)
         return Begun(None)
 
 
@@ -92,19 +98,20 @@ async def last_run(store: Store, broker_id: int) -> LastRun:
     except NoNode:
         return LastRun()
     except znodes.MalformedZnode as error:
-        logger.warning("the log directories count as those of this broker's last run: %s", error)
+        logger.warning("Assuming that the log directories are those of this broker's last run: %s", error)
         return LastRun()
 
 
 async def note_run(store: Store, broker_id: int, begun: Begun) -> None:
-    """The run is the broker's last one from now on. Behind the registration: where that is refused, another process is the
-    broker, with logs of its own. Raises: ZkError.
+    """Record the run in the store as the broker's latest.
+
+    This must follow the registration. If that is rejected, the broker ID belongs to another process with its own logs.
     """
     if begun.number is None:
         return
     path, data = znodes.run_path(broker_id), znodes.format_run(*begun.number)
     while True:
-        with suppress(ConnectionLoss, NodeExists):  # look again
+        with suppress(ConnectionLoss, NodeExists):  # Read it again.
             if await store.exists(path):
                 await store.set(path, data)
             else:
@@ -114,7 +121,13 @@ async def note_run(store: Store, broker_id: int, begun: Begun) -> None:
 
 
 class Leaving:
-    """last_run: the number of this broker's last one. found: what it has. failed: directories that cannot be used now."""
+    """Updates the states of the partitions whose logs this broker has lost.
+
+    Args:
+        last_run: The number of this broker's last run.
+        found: The logs that it has.
+        failed: The log directories that are unusable.
+    """
 
     def __init__(
         self,
@@ -122,7 +135,7 @@ class Leaving:
         broker_id: int,
         last_run: int,
         found: RunComparison,
-        registered: Registered,
+        registered: ReadBrokers,
         failed: Sequence[FailedLogDir] = (),
     ) -> None:
         self._failed = failed
@@ -131,46 +144,47 @@ class Leaving:
         self._broker_id = broker_id
         self._last_run = last_run
         self._found = found
-        # Of partitions whose logs are lost, by what that means for them.
+        # The affected partitions, by outcome: the broker left the ISR, there is no leader, or the records are lost.
         self._left: set[TopicPartition] = set()
-        self._waiting: set[TopicPartition] = set()
+        self._leaderless: set[TopicPartition] = set()
         self._emptied: set[TopicPartition] = set()
 
     async def run(self) -> None:
-        """Raises: ZkError, StartError."""
         while True:
             try:
-                await self._leave()
+                await self._update_states()
             except (BadVersion, ConnectionLoss, MultiError) as error:
-                logger.debug("partitions have changed meanwhile, or nobody knows: %s", error)
-                continue  # what is written already does not change any more
-            return self._tell()
+                logger.debug("Retrying the ISR updates after a conflict or a lost connection: %s", error)
+                continue  # The retry does not change the states that were already written.
+            return self._log_outcome()
 
-    async def _leave(self) -> None:
+    async def _update_states(self) -> None:
         names = await children(self._store, znodes.BROKER_TOPICS)
         if not names:
             return
         live = await self._registered()
         epoch = 0
-        with suppress(znodes.MalformedZnode):  # the next controller mends it
+        with suppress(znodes.MalformedZnode):  # The next controller repairs it.
             epoch = znodes.parse_controller_epoch((await self._store.get(znodes.CONTROLLER_EPOCH))[0])
         groups: list[list[Step]] = []
 
-        async def look(topic: str) -> None:
-            groups.extend([state_write(topic, each, epoch)] for each in await self._changed(topic, live))
+        async def plan_topic(topic: str) -> None:
+            groups.extend(
+                [state_write(topic, each, epoch)] for each in await self._changed_states(topic, live)
+            )
 
-        await each_of(names, look, READ_AT_ONCE)
+        await each_of(names, plan_topic, MAX_CONCURRENT_TOPICS)
         if self._failed and self._emptied:
             raise StartError(
-                f"{self._failed[0]}. No other broker has the logs of {len(self._emptied)} partitions there"
-                f" ({named(self._emptied)}); to give them up, leave that directory out of log.dirs",
+                f"{self._failed[0]}. It has the only replicas of {len(self._emptied)} partitions"
+                f" ({format_partitions(self._emptied)}); to give them up, remove that directory from log.dirs",
                 ExitCode.NOPERM,
             )
         for steps in transactions(groups):
             await self._store.multi(steps)
 
-    async def _changed(self, topic: str, live: Mapping[int, BrokerImage]) -> list[PartitionImage]:
-        """Raises: ZkError."""
+    async def _changed_states(self, topic: str, live: Mapping[int, BrokerImage]) -> list[PartitionImage]:
+        """Return the topic's partition states that must change."""
 
         def is_missing(partition: PartitionImage) -> bool:
             return self._broker_id in partition.replicas and (topic, partition.index) not in self._found.whole
@@ -178,13 +192,13 @@ class Leaving:
         stored = [
             each
             for each in await stored_partitions(self._store, topic, is_missing, live)
-            # While it is found out who leads, since the znodes were lost, this broker says there that it has no log.
+            # During metadata recovery, this broker reports a missing log in the recovery itself.
             if each.isr or each.heard is None
         ]
-        decided = [(was, self._without(topic, was, live)) for was in stored]
-        return [now for was, now in decided if now is not was]
+        decided = [(old, self._state_without_log(topic, old, live)) for old in stored]
+        return [new for old, new in decided if new is not old]
 
-    def _without(
+    def _state_without_log(
         self, topic: str, partition: PartitionImage, live: Mapping[int, BrokerImage]
     ) -> PartitionImage:
         key = topic, partition.index
@@ -194,42 +208,42 @@ class Leaving:
         if older is not None:
             found = with_former_log(partition, self._broker_id, older)
             if found is not partition:
-                logger.info("the log of %s-%d is the one that was in sync last, and is back", *key)
+                logger.info("The log of %s-%d, which was the last in-sync replica, is available again", *key)
                 return found
-        now = without_log(partition, self._broker_id, self._last_run, lives_of(live))
-        if partition.isr == (self._broker_id,) and not now.isr:
-            self._waiting.add(key)
-        elif was_led(now) and now.lost.keys() | {self._broker_id} >= set(now.replicas):
+        new = without_log(partition, self._broker_id, self._last_run, lives_of(live))
+        if partition.isr == (self._broker_id,) and not new.isr:
+            self._leaderless.add(key)
+        elif was_led(new) and new.lost.keys() | {self._broker_id} >= set(new.replicas):
             self._emptied.add(key)
-        elif now is not partition:
+        elif new is not partition:
             self._left.add(key)
-        return now
+        return new
 
-    def _tell(self) -> None:
+    def _log_outcome(self) -> None:
         if self._left:
             logger.warning(
-                "log.dirs has no current logs of %d partitions that this broker was in sync with: it leaves their ISRs, and"
-                " fetches them from others (%s)",
+                "Leaving the ISR of %d partitions whose logs are missing from log.dirs or outdated; fetching them from"
+                " other replicas (%s)",
                 len(self._left),
-                named(self._left),
+                format_partitions(self._left),
             )
-        if self._waiting:
+        if self._leaderless:
             logger.warning(
-                "%d partitions have no leader: this broker alone had all of their records, and log.dirs has not these logs"
-                " any more (%s). If a disk is not mounted, mount it and start this broker again; if it is lost, an unclean"
-                " election has another replica lead with what that has (kafka-leader-election.sh --election-type unclean)",
-                len(self._waiting),
-                named(self._waiting),
+                "%d partitions have no leader: this broker was their only in-sync replica, and their logs are missing from"
+                " log.dirs (%s). If a disk is not mounted, mount it and restart this broker. If it is lost, an unclean"
+                " election makes an out-of-sync replica the leader (kafka-leader-election.sh --election-type unclean)",
+                len(self._leaderless),
+                format_partitions(self._leaderless),
             )
         if self._emptied:
             logger.error(
-                "the logs of %d partitions are lost, or are older ones, and no other broker has them: the partitions go on"
-                " with what there is (%s). If a disk is not mounted, stop this broker and mount it",
+                "The logs of %d partitions are lost or outdated, and no other broker has them; continuing with the remaining"
+                " records (%s). If a disk is not mounted, stop this broker and mount it",
                 len(self._emptied),
-                named(self._emptied),
+                format_partitions(self._emptied),
             )
 
 
-def named(partitions: Collection[TopicPartition]) -> str:
-    """The first of them, for a line in the log."""
+def format_partitions(partitions: Collection[TopicPartition]) -> str:
+    """Return the first few partition names, for a log message."""
     return first_of([f"{topic}-{index}" for topic, index in sorted(partitions)])

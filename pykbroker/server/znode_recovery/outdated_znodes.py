@@ -1,9 +1,15 @@
-"""What a broker remembers of the znodes beside its logs, and what it does when they know less.
+"""Detection of lost or outdated metadata, and upkeep of the local copy that makes it possible. Kafka has no
+counterpart.
 
-The copy of log/znodes_copy.py is written a second after a change, and at a clean stop; the larger it is, the longer the
-pause before the next one. Where only ISRs have changed, as they do all the time in a cluster, it follows within a minute.
-A start compares it with the znodes, and has the logs speak (restore_from_logs.py) if these are the older ones. So does a
-broker whose connection comes back: a copy may know its session, too, which then goes on as if nothing had happened.
+Each log directory has a *local copy* of the topics, configs and ACLs, with a change count (log/znodes_copy.py). The
+broker writes it a second after a change and at a clean shutdown. A large copy is written less often, and changes that
+affect only ISRs, which are constant in a cluster, are written within a minute.
+
+At startup the broker compares the copy with the store, and runs metadata recovery (restore_from_logs.py) if the store
+is older. It also compares them after every reconnect, because a backup can contain the broker's session, which then
+resumes as if nothing had happened.
+
+Invariant: the copy is never overwritten while the store is outdated, because that would hide the loss.
 """
 
 from __future__ import annotations
@@ -37,15 +43,19 @@ if TYPE_CHECKING:
 
 logger = get_logger(__name__)
 
-SOON_S, PAUSE_S = 1.0, 60.0  # after a change, and between two writes at most
-# The pause goes by the size of the copy, and not by how long it took: a disk or a server that was slow once says nothing.
+WRITE_DELAY_S, PAUSE_S = 1.0, 60.0  # the delay after a change, and the maximum pause between two writes
+# The pause depends on the copy's size, not on the duration of the last write, which may have been slow only once.
 BYTES_PER_S = 20_000
-LONGEST_END_S = 15.0  # of a stop, where the store is slow: older znodes are told by the last note
+SHUTDOWN_TIMEOUT_S = 15.0  # If the store is slower than this at shutdown, the previous copy has to do.
 
 
 class Doubt(NamedTuple):
-    """Why the logs have to speak. is_own: this broker has found out itself that it knows the later settings. has_logs: it
-    has some of this cluster; others wait for it all the same. is_new: nobody has begun a restore.
+    """Why a broker must report its logs.
+
+    Attributes:
+        detected_locally: This broker has detected the loss itself, so its local copy is newer than the store.
+        has_logs: The broker has logs of this cluster. Other brokers wait for its report even if it has none.
+        is_new: No recovery has been started yet.
     """
 
     reason: str
@@ -55,7 +65,7 @@ class Doubt(NamedTuple):
 
 
 class AclsInForce(Protocol):
-    """What the authorizer knows. is_loaded: it does."""
+    """The part of the authorizer that provides the ACLs for the local copy."""
 
     acls: Acls
 
@@ -64,7 +74,11 @@ class AclsInForce(Protocol):
 
 
 class OutdatedZnodesCheck:
-    """Of one broker. connect: to another one; None: others cannot be asked for their logs. authorizer: if there is one."""
+    """One broker's checks for metadata loss, and the writer of its local copy.
+
+    Args:
+        connect: Connects to another broker. Without it, other brokers are not asked for their log end offsets.
+    """
 
     authorizer: AclsInForce | None = None
 
@@ -87,25 +101,25 @@ class OutdatedZnodesCheck:
         self._session_timeout_s = session_timeout_ms / 1000
         self._written: ClusterImage | None = None
         self._written_bytes = 0
-        self._written_acls = 0  # changes of them until then
-        self._turn = trio.Lock()  # of who writes: a stop may come while the last note is under way
+        self._written_acls = 0  # the ACL version in the last copy
+        self._write_lock = trio.Lock()  # Shutdown can begin while a write is in progress.
         self._session: int | None = None  # of the last connection
-        self._reconnected = trio.Event()  # with that session
+        self._reconnected = trio.Event()  # set when that session resumes
         store.store.listen(self._connection_changed)
 
     async def _latest_copy(self) -> ZnodesCopy:
         return await self._threads.run(znodes_copy.read, self._log_dirs.files, self._log_dirs.signed_paths)
 
-    # At the start.
+    # Detection and recovery.
 
     async def doubt(self) -> Doubt | None:
-        """Before the broker writes to the znodes: why its logs have to speak; None if they need not. Raises: ZkError."""
-        if self._log_dirs.cluster_id is None:  # they are new, or are to be adopted by another cluster
-            return await self._doubt_of_new()
+        """Return why this broker must report its logs, or None if it need not. Call this before writing to the store."""
+        if self._log_dirs.cluster_id is None:  # The log directories are new, or are joining another cluster.
+            return await self._detect_loss_without_logs()
         if await self._store.store.exists(znodes.CLUSTER_ID) is None:
             return Doubt(
-                "the znodes are lost, and the logs are there (for a new cluster beside them, remove meta.properties from"
-                " log.dirs and these znodes: docs/zookeeper.md)"
+                "the metadata is lost, but the logs exist (to start a new cluster instead, remove the metadata and each log"
+                " directory's meta.properties; see docs/zookeeper.md)"
             )
         noted = znodes_copy.noted_count(self._log_dirs.files, self._log_dirs.signed_paths)
         progress, stat = await restore_progress.find(self._store.store)
@@ -113,62 +127,63 @@ class OutdatedZnodesCheck:
             found = (await self._store.found_count())._replace(losses=progress.losses)
             if noted.kind == found.kind and noted.order > found.order:
                 return Doubt(
-                    f"the znodes are an older copy: they know of {found.number} {found.kind}, and there were {noted.number}"
+                    f"the metadata is outdated: its count of {found.kind} is {found.number}, but had reached {noted.number}"
                     if noted.losses == found.losses
-                    else "the znodes are an older copy: others have taken their place since"
+                    else "the metadata is outdated: it predates an earlier recovery"
                 )
-            if noted.kind != found.kind and await self._were_left_here(noted, found):
-                return Doubt("the znodes here are older ones: they were elsewhere since")
+            if noted.kind != found.kind and await self._is_outdated_after_move(noted, found):
+                return Doubt("the metadata is outdated: this broker has used a different store since")
         if stat is None or self._broker_id in progress.brokers:
             if self._store.is_shared and await self._lacks_all_topics():
                 return Doubt(
-                    "somebody has deleted the znodes of all topics, which deletes no topic",
+                    "the znodes of all topics were deleted directly, which does not delete the topics",
                     is_own=False,
                     is_new=True,
                 )
             return None
         if self._broker_id in progress.finders or not self._store.is_shared:
-            return Doubt("the znodes were lost, or are an older copy, and lack what came since")
-        return Doubt("another broker has found the znodes lost, or an older copy", is_own=False)
+            return Doubt("the metadata was lost or outdated, and still lacks the later changes")
+        return Doubt("another broker has found the metadata lost or outdated", is_own=False)
 
-    async def _were_left_here(self, noted: Count, found: Count) -> bool:
-        """The latest ones were in this broker, and these are at an ensemble, or the other way round. Whoever has copied them
-        from there has all that this broker knew there.
+    async def _is_outdated_after_move(self, noted: Count, found: Count) -> bool:
+        """Return whether the store is outdated, after a switch between an embedded store and an ensemble.
+
+        Their counts are not comparable. But metadata that was properly copied has everything that this broker last saw.
         """
         if noted.losses != found.losses:
-            return noted.losses > found.losses  # `pykbroker recover` made them anew elsewhere
+            return noted.losses > found.losses  # `pykbroker recover` has rebuilt it in another store.
         store = self._store.store
         with suppress(NoNode, znodes.MalformedZnode):
             if not self._store.servers:
-                return noted.number > await self._notes_here()
+                return noted.number > await self._stored_change_count()
             copy = await self._latest_copy()
             known = znodes.parse_controller_epoch(copy.znodes.get(znodes.CONTROLLER_EPOCH))
-            # Each start of a broker that is alone has raised it.
+            # Every startup of a standalone broker raises the controller epoch.
             return known > znodes.parse_controller_epoch((await store.get(znodes.CONTROLLER_EPOCH))[0])
         return False
 
-    async def _notes_here(self) -> int:
+    async def _stored_change_count(self) -> int:
         try:
             return znodes.parse_note((await self._store.store.get(znodes.note_path(self._broker_id)))[0])
         except NoNode:
             return 0
 
     async def doubt_at_start(self) -> Doubt | None:
-        """The same, and the znodes are not elsewhere. Raises: ZkError, StartError."""
+        """Like `detect_loss`, but raise StartError if the settings point to the wrong store (former_place.py)."""
         doubt, cluster_id = await self.doubt(), self._log_dirs.cluster_id
         if doubt is None or not doubt.is_own or not cluster_id:
             return doubt
-        found_id = await self._cluster_id_here()
-        if found_id in (None, cluster_id):  # with another one the broker will not start anyway
-            from pykbroker.server.znode_recovery.former_place import check_place  # few have lost them
+        found_id = await self._stored_cluster_id()
+        if found_id in (None, cluster_id):  # With another cluster's ID, startup fails anyway.
+            from pykbroker.server.znode_recovery.former_place import check_place
 
             if found_id is None:
                 await self._store.check_chroot(cluster_id)
             check_place(await self._latest_copy(), self._store.servers)
         return doubt
 
-    async def _cluster_id_here(self) -> str | None:
-        """None: there are no znodes of a cluster. The broker's own if it cannot be read."""
+    async def _stored_cluster_id(self) -> str | None:
+        """Return the store's cluster ID, None if it has none, or this broker's if it is unreadable."""
         try:
             return znodes.parse_cluster_id((await self._store.store.get(znodes.CLUSTER_ID))[0])
         except NoNode:
@@ -177,23 +192,24 @@ class OutdatedZnodesCheck:
             return self._log_dirs.cluster_id
 
     async def _lacks_all_topics(self) -> bool:
-        """Are the znodes of all topics gone that this broker knew, and some of their logs here? What stands above them was
-        there before its last note, unless somebody has deleted it since, too. Whoever deletes topics in the right way leaves
-        it there, and their znodes, or a note of them, until the logs are gone.
+        """Return whether all topics in the local copy have vanished from the store, although some have logs here.
+
+        That is suspected only if /brokers/topics was deleted after the copy was last written. A proper deletion leaves
+        that znode alone, and keeps the topic's znode or an entry in /admin/deleted_logs until the logs are gone.
         """
         store = self._store.store
-        above = await store.exists(znodes.BROKER_TOPICS)
-        last_note = await store.exists(znodes.note_path(self._broker_id))
-        if last_note is None or (above is not None and above.czxid < last_note.mzxid):
+        parent = await store.exists(znodes.BROKER_TOPICS)
+        count_stat = await store.exists(znodes.note_path(self._broker_id))
+        if count_stat is None or (parent is not None and parent.czxid < count_stat.mzxid):
             return False
-        from pykbroker.log.found_logs import topics_with_logs  # few come so far
+        from pykbroker.log.found_logs import topics_with_logs
 
         names, is_lost = topic_names((await self._latest_copy()).znodes), False
         if names.keys() & self._metadata.image.topic_names.keys():
-            return False  # the controller knows them, and writes them anew
+            return False  # The controller still knows them, and rewrites them.
         try:
             with_logs = await self._threads.run(topics_with_logs, self._log_dirs.files, self._log_dirs.paths)
-        except OSError:  # whoever uses the logs tells of it
+        except OSError:  # The error is reported when the logs are opened.
             return False
         for topic_id, name in names.items():
             with suppress(NoNode, znodes.MalformedZnode):
@@ -204,21 +220,21 @@ class OutdatedZnodesCheck:
                 is_lost = await store.exists(znodes.deleted_logs_path(topic_id)) is None
         return is_lost
 
-    async def _doubt_of_new(self) -> Doubt | None:
+    async def _detect_loss_without_logs(self) -> Doubt | None:
         if not self._store.is_shared:
             return None
         progress, stat = await restore_progress.find(self._store.store)
         if stat is None or self._broker_id in progress.brokers:
             return None
-        reason = "another broker has found the znodes lost, or an older copy, and log.dirs are new"
+        reason = "another broker has found the metadata lost or outdated, and this broker's log directories are new"
         return Doubt(reason, is_own=False, has_logs=False)
 
     async def put_in(self, doubt: Doubt) -> None:
-        """Tell the znodes what the logs know, and people what came of it. Raises: ZkError, OSError."""
-        logger.warning("%s. What the logs here know is put in", doubt.reason)
+        """Report this broker's logs to the store, and log the outcome. Raise ZkError or OSError if that fails."""
+        logger.warning("Recovering metadata from this broker's logs: %s", doubt.reason)
         if doubt.is_new:
             await restore_progress.begin(self._store.store, self._broker_id)
-        for line in told(await self.speak(doubt.is_own, has_logs=doubt.has_logs)):
+        for line in summarize(await self.speak(doubt.is_own, has_logs=doubt.has_logs)):
             logger.warning("%s", line)
 
     async def speak(
@@ -227,9 +243,10 @@ class OutdatedZnodesCheck:
         take_home: Callable[[Iterable[FoundLog]], None] | None = None,
         has_logs: bool = True,
     ) -> list[Outcome]:
-        """See `LogWitness.speak`. take_home: as a `LogWitness` has it; with it, logs speak that were set aside, too.
+        """Scan the log directories, run `LogReporter.report`, and update the local copy's change count.
 
-        has_logs: as in Doubt. Raises: ZkError, MalformedZnode, OSError.
+        Args:
+            move_into_place: As in `LogReporter`. If it is given, stray logs are reported too.
         """
         from pykbroker.log.found_logs import compacted_topics, survey
         from pykbroker.server.znode_recovery.restore_from_logs import LogWitness
@@ -247,7 +264,7 @@ class OutdatedZnodesCheck:
             from pykbroker.server.znode_recovery import unheard_logs
 
             ends_of = partial(unheard_logs.ends_of, self._store.store, self._connect)
-        witness = LogWitness(
+        reporter = LogWitness(
             self._store.store,
             self._broker_id,
             found,
@@ -258,36 +275,36 @@ class OutdatedZnodesCheck:
             ends_of,
             replaced_disks.noted_life(files, paths),
         )
-        outcomes = await witness.speak(is_outdated, self._session_timeout_s if is_shared else 0)
+        outcomes = await reporter.speak(is_outdated, self._session_timeout_s if is_shared else 0)
         await self._write(copy.znodes)
         return outcomes
 
-    # While it runs.
+    # Upkeep of the local copy.
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Keep the local copy up to date until cancelled."""
         while True:
-            await trio.sleep(SOON_S)
-            is_noted = await self.note()
+            await trio.sleep(WRITE_DELAY_S)
+            is_written = await self.note()
             ended = trio.current_time()
-            await trio.sleep(min(PAUSE_S, self._written_bytes / BYTES_PER_S) if is_noted else PAUSE_S)
+            await trio.sleep(min(PAUSE_S, self._written_bytes / BYTES_PER_S) if is_written else PAUSE_S)
             if self._store.is_shared:
                 with trio.move_on_at(ended + PAUSE_S):
-                    while not self._has_news():
+                    while not self._has_content_changed():
                         await self._metadata.wait_change()
-                        await trio.sleep(SOON_S)
+                        await trio.sleep(WRITE_DELAY_S)
             while self._is_written():
                 await self._metadata.wait_change()
 
-    def _has_news(self) -> bool:
-        """Would the copy say anything else by now, but for its count?"""
+    def _has_content_changed(self) -> bool:
+        """Return whether the copy's content would differ now, apart from its change count."""
         written, image = self._written, self._metadata.image
-        if written is None or self._acl_changes() != self._written_acls:
+        if written is None or self._acl_version() != self._written_acls:
             return True
         return written is not image and (
             written.configs != image.configs
             or written.topics.keys() != image.topics.keys()
-            or any(is_other(written.topics[name], topic) for name, topic in image.topics.items())
+            or any(has_topic_changed(written.topics[name], topic) for name, topic in image.topics.items())
         )
 
     def _connection_changed(self, state: KeeperState) -> None:
@@ -298,65 +315,67 @@ class OutdatedZnodesCheck:
             self._session = session
 
     async def compare_after_reconnects(self, register: Callable[[], Awaitable[None]]) -> None:
-        """Until cancelled. register: this broker anew, which has the logs speak."""
+        """Check for a loss whenever the session resumes, until cancelled. `register` re-registers, which runs the
+        recovery.
+        """
         while True:
             await self._reconnected.wait()
             self._reconnected = trio.Event()
             try:
                 doubt = await self.doubt()
             except SessionExpired:
-                continue  # the broker registers anyway
+                continue  # The broker registers again anyway.
             except ZkError as error:
-                logger.warning("the znodes cannot be compared with what was there before: %s", error)
-                await trio.sleep(SOON_S)
+                logger.warning("Failed to check whether the metadata is outdated; retrying: %s", error)
+                await trio.sleep(WRITE_DELAY_S)
                 self._reconnected.set()
                 continue
             if doubt is not None:
                 await register()
 
     async def finish(self) -> None:
-        """At a clean stop."""
+        """Write the local copy at a clean shutdown."""
         if self._store.store.state is KeeperState.SYNC_CONNECTED:
-            with trio.move_on_after(LONGEST_END_S):
+            with trio.move_on_after(SHUTDOWN_TIMEOUT_S):
                 await self.note()
 
     async def note(self) -> bool:
-        """Write what is known now, if that is not what is written. False if that is not to be, or cannot."""
+        """Update the local copy if necessary. Return False if the store is outdated or the write fails."""
         if self._is_written():
             return True
-        if await self._are_outdated():
+        if await self._is_store_outdated():
             return False
-        image, changes = self._metadata.image, self._acl_changes()
+        image, changes = self._metadata.image, self._acl_version()
         if not await self._write(image):
             return False
         self._written, self._written_acls = image, changes
         return True
 
-    async def _are_outdated(self) -> bool:
-        """A note would hide that from the next comparison."""
+    async def _is_store_outdated(self) -> bool:
+        """Return whether a shared store is outdated, and if so trigger a recovery."""
         if self._store.is_shared:
-            with suppress(ZkError):  # then the note will fail, too
+            with suppress(ZkError):  # The write will then fail too.
                 if await self.doubt() is not None:
                     self._reconnected.set()
                     return True
         return False
 
     def _is_written(self) -> bool:
-        return self._metadata.image is self._written and self._acl_changes() == self._written_acls
+        return self._metadata.image is self._written and self._acl_version() == self._written_acls
 
-    def _acl_changes(self) -> int:
+    def _acl_version(self) -> int:
         return 0 if self.authorizer is None else self.authorizer.acls.changes
 
     def _acls(self) -> dict[str, bytes] | None:
-        """As they stand in the znodes; None: this broker does not know them."""
+        """Return the ACL znodes by path, or None if this broker has not loaded the ACLs."""
         if self.authorizer is None or not self.authorizer.is_loaded:
             return None
-        from pykbroker.server.znode_recovery.restored_acls import noted  # nothing that others should pay for
+        from pykbroker.server.znode_recovery.restored_acls import noted
 
         return noted(self.authorizer.acls.patterns())
 
     def _with_acls(self, copy: ZnodesCopy) -> ZnodesCopy:
-        """Those of now, if this broker runs: its copy may be a minute old."""
+        """Replace the copy's ACLs, which may be a minute old, with the current ones if the broker has them."""
         acls = self._acls()
         if acls is None:
             return copy
@@ -366,7 +385,7 @@ class OutdatedZnodesCheck:
         return copy._replace(znodes=others | acls)
 
     async def _write(self, known: ClusterImage | Mapping[str, bytes]) -> bool:
-        """Whether it was possible."""
+        """Write the local copy with the next change count, and return whether that succeeded."""
 
         def write() -> int:
             found = known
@@ -377,26 +396,26 @@ class OutdatedZnodesCheck:
             )
 
         try:
-            async with self._turn:
+            async with self._write_lock:
                 progress, _ = await restore_progress.find(self._store.store)
                 count = (await self._store.next_count())._replace(losses=progress.losses)
                 self._written_bytes = await self._threads.run(write)
         except (OSError, ZkError) as error:
-            logger.warning("what the znodes say cannot be noted beside the logs: %s", error)
+            logger.warning("Failed to write the copy of the metadata to the log directories: %s", error)
             return False
         return True
 
 
-def is_other(was: TopicImage, now: TopicImage) -> bool:
-    """Is what the copy has of a topic another thing?"""
-    return was is not now and (
-        (was.topic_id, was.config) != (now.topic_id, now.config)
-        or [each.replicas for each in was.partitions] != [each.replicas for each in now.partitions]
+def has_topic_changed(old: TopicImage, new: TopicImage) -> bool:
+    """Return whether a topic has changed in a way that the local copy records."""
+    return old is not new and (
+        (old.topic_id, old.config) != (new.topic_id, new.config)
+        or [each.replicas for each in old.partitions] != [each.replicas for each in new.partitions]
     )
 
 
 def znodes_of(image: ClusterImage) -> dict[str, bytes]:
-    """Topics, settings and the controller's epoch, as they stand in the znodes."""
+    """Return the znodes for an image's topics, configs and controller epoch, by path."""
     found = {znodes.CONTROLLER_EPOCH: znodes.format_controller_epoch(image.controller_epoch)}
     for name, topic in image.topics.items():
         found[znodes.topic_path(name)] = znodes.format_topic(topic.topic_id, topic.partitions)
@@ -408,31 +427,31 @@ def znodes_of(image: ClusterImage) -> dict[str, bytes]:
 
 
 def topic_names(known: Mapping[str, bytes]) -> dict[bytes, str]:
-    """By topic id."""
+    """Return the topic names in these znodes, by topic ID."""
     names = {}
-    above = f"{znodes.BROKER_TOPICS}/"
+    parent = f"{znodes.BROKER_TOPICS}/"
     for path, data in known.items():
-        if path.startswith(above):
-            name = path.removeprefix(above)
+        if path.startswith(parent):
+            name = path.removeprefix(parent)
             with suppress(znodes.MalformedZnode):
                 names[znodes.parse_topic(name, data).topic_id or b""] = name
     return names
 
 
-def told(outcomes: Iterable[Outcome]) -> Iterator[str]:
-    """What came of it, for people."""
+def summarize(outcomes: Iterable[Outcome]) -> Iterator[str]:
+    """Yield the log lines that summarize a recovery."""
     listed = list(outcomes)
-    if back := [each.topic for each in listed if each.is_back]:
-        yield f"{len(back)} topics are back from their logs: {first_of(back)}"
+    if recovered := [each.topic for each in listed if each.is_back]:
+        yield f"Recovered {len(recovered)} topics from their logs: {first_of(recovered)}"
     if unset := [each.topic for each in listed if each.settings is False]:
         yield (
-            f"the settings of {len(unset)} topics are lost, and nothing in them is deleted for its age or size until"
-            f" retention.ms and retention.bytes are set: {first_of(unset)}"
+            f"The configs of {len(unset)} topics are lost; their retention is disabled until you set retention.ms and"
+            f" retention.bytes: {first_of(unset)}"
         )
     if others := [each.topic for each in listed if each.has_other]:
-        yield f"the logs of {len(others)} topics stay aside, since others have their names: {first_of(others)}"
+        yield f"Not using the logs of {len(others)} topics, because other topics now have their names: {first_of(others)}"
     if missing := sorted(frozenset().union(*(each.waits_for for each in listed))):
         yield (
-            f"partitions wait for their logs on the brokers {', '.join(map(str, missing))}: start these. If one is lost for"
-            " good, an unclean election ends the waiting (kafka-leader-election.sh --election-type unclean)"
+            f"Some partitions have no leader until brokers {', '.join(map(str, missing))} report their logs; start them."
+            " If one is permanently lost, run an unclean election (kafka-leader-election.sh --election-type unclean)"
         )

@@ -1,17 +1,25 @@
-"""A broker that finds znodes older than its logs tells them what the logs know, before it registers.
+"""Metadata recovery: rebuilding lost or outdated metadata from the log directories. Kafka has no counterpart.
 
-Theory of operation. Znodes are lost, or put back from a copy, while the logs stay. What was acknowledged is in the logs, so
-they are right: topics, partitions and replicas that the znodes lack come back, with the settings of the copy beside the logs
-(log/znodes_copy.py), and who leads is found out anew from all replicas (core/controller/restored_partitions.py). A broker
-knows it by
+The metadata can be lost, or restored from a backup, while the logs survive. The logs hold the acknowledged records, so
+they take precedence. Before it registers, each broker *reports* its logs to the store:
 
-    no cluster id           in the znodes, though its logs belong to one: they are lost
-    a smaller transaction   than it knew of (znodes_copy.py): they are older
-    /brokers/witnesses      is there, and this broker has not spoken: another one has found so, or it was killed while it
-                            spoke. The first one makes it, and what was written since counts (restore_progress.py)
+- Topics, partitions and replicas that the store lacks are recreated, with the configs of the broker's local copy
+  (restored_topics.py, log/znodes_copy.py).
+- Leaders and ISRs are decided again from the reports of all replicas (core/controller/restored_partitions.py).
 
-A start that finds nothing of the kind pays three reads for it. Where other brokers are there already, the controller's znode
-is deleted at the end, so that one is elected that reads all states anew, as administrators of Kafka have it done.
+A broker reports if one of these holds (outdated_znodes.py):
+
+1. Its logs belong to a cluster, but the store has no cluster ID. The metadata is lost.
+2. The store's change count is lower than the local copy's. The metadata is outdated.
+3. /brokers/witnesses exists and does not list the broker as finished. Another broker has detected the loss, or this one
+   was killed while reporting.
+
+The first broker to detect the loss creates /brokers/witnesses. Metadata that was written after that transaction is
+trusted, and older metadata is not (server/cluster/restore_progress.py).
+
+If other brokers are already registered, a report ends by deleting /controller, so that a new controller reloads all
+partition states. Kafka administrators force a reload in the same way. When nothing is lost, the checks cost a startup
+three reads.
 """
 
 from __future__ import annotations
@@ -44,15 +52,20 @@ TOPICS_AT_ONCE = 100
 
 
 EndsOf = Callable[[int, Iterable[TopicPartition]], Awaitable[Mapping[TopicPartition, int] | None]]
-"""Asks a registered broker where its logs end (unheard_logs.py)."""
+"""Returns a registered broker's log end offsets (unheard_logs.py)."""
 
 
 class LogWitness(NamedTuple):
-    """One broker's logs, and the znodes that they speak to.
+    """Reports one broker's logs to the metadata store.
 
-    found: the logs. copy: the latest copy of the znodes. compacted: topics that were. is_alone: nobody else uses the znodes.
-    take_home: called with logs that count, before the znodes name them. ends_of: None if nobody can be asked. life: of the
-    logs.
+    Attributes:
+        found: The logs on disk.
+        copy: The latest local copy of the metadata.
+        compacted: The topics whose logs have been compacted.
+        is_alone: No other broker uses the store.
+        move_into_place: Called with the logs that will be used, before the store refers to them.
+        fetch_log_ends: None if other brokers cannot be contacted.
+        incarnation: The broker's log incarnation.
     """
 
     store: Store
@@ -65,132 +78,145 @@ class LogWitness(NamedTuple):
     ends_of: EndsOf | None = None
     life: int = 0
 
-    async def speak(self, is_outdated: bool, ghosts_s: float = 0) -> list[Outcome]:
-        """Behind `broker_registration.prepare`. is_outdated: this broker has found so itself. ghosts_s: for how long the
-        sessions of the copy's time may live on.
+    async def speak(self, detected_locally: bool, stale_session_s: float = 0) -> list[Outcome]:
+        """Report the logs, and return the outcome for each topic. Call this after `prepare_cluster`.
 
-        Raises: ZkError, MalformedZnode.
+        Args:
+            detected_locally: This broker has detected the loss itself.
+            stale_session_s: How long to wait for the sessions that were restored from a backup to expire.
         """
-        began, spoken = await self._begin(is_outdated)
-        live = await self._brokers(began, ghosts_s)
-        silent: dict[int, Mapping[TopicPartition, int]] = {}
-        if began and self.ends_of is not None:
-            places = [(topic, index) for (topic, _), logs in self.found.items() for index in logs]
-            for each in live - spoken:
-                ends = await self.ends_of(each, places)
+        start_zxid, reported = await self._join_recovery(detected_locally)
+        live = await self._live_brokers(start_zxid, stale_session_s)
+        unaware_log_ends: dict[int, Mapping[TopicPartition, int]] = {}
+        if start_zxid and self.ends_of is not None:
+            partitions = [(topic, index) for (topic, _), logs in self.found.items() for index in logs]
+            for each in live - reported:
+                ends = await self.ends_of(each, partitions)
                 if ends is None:
                     live -= {each}
                 else:
-                    silent[each] = ends
-        controller_epoch = await self._raise_controller_epoch(began)
-        if began:
-            await self._restore_settings(is_outdated)
-            await restored_acls.restore(self.store, self.copy.znodes, began, is_outdated)
-        doomed = frozenset(await children(self.store, znodes.DELETE_TOPICS))
-        loss = Loss(began, is_outdated, live, silent, controller_epoch, doomed)
-        topics = RestoredTopics(self, loss)
-        there = {*await children(self.store, znodes.BROKER_TOPICS), *(name for name, _ in self.found)}
-        found = await each_of(sorted(there), topics.hear, TOPICS_AT_ONCE)
+                    unaware_log_ends[each] = ends
+        controller_epoch = await self._raise_controller_epoch(start_zxid)
+        if start_zxid:
+            await self._restore_configs(detected_locally)
+            await restored_acls.restore(self.store, self.copy.znodes, start_zxid, detected_locally)
+        marked = frozenset(await children(self.store, znodes.DELETE_TOPICS))
+        context = Loss(start_zxid, detected_locally, live, unaware_log_ends, controller_epoch, marked)
+        topics = RestoredTopics(self, context)
+        names = {*await children(self.store, znodes.BROKER_TOPICS), *(name for name, _ in self.found)}
+        found = await each_of(sorted(names), topics.hear, TOPICS_AT_ONCE)
         outcomes = sorted(chain.from_iterable(found), key=lambda each: each.topic)
-        if began:
-            await self._end()
+        if start_zxid:
+            await self._mark_reported()
             if live:
                 await self._replace_controller()
             if not self.is_alone:
-                looked_at = there - topics.missing  # others may have logs of these
-                outcomes = await self._hear_late_topics(outcomes, loss, looked_at, topics.brought_back)
+                processed = names - topics.missing  # Other brokers may have logs of the missing topics.
+                outcomes = await self._report_late_topics(outcomes, context, processed, topics.brought_back)
         return outcomes
 
-    async def _begin(self, is_outdated: bool) -> tuple[int, frozenset[int]]:
-        """The transaction with which the restore began, now or by another broker, and who has spoken since; 0 and nobody, if
-        this one has nothing to say in it.
+    async def _join_recovery(self, detected_locally: bool) -> tuple[int, frozenset[int]]:
+        """Start or join a recovery. Return its start zxid and the brokers that have reported, or 0 if there is none to
+        join.
         """
         while True:
-            with suppress(ConnectionLoss, MultiError, NoNode, BadVersion):  # look again
+            with suppress(ConnectionLoss, MultiError, NoNode, BadVersion):  # Read it again.
                 progress, stat = await restore_progress.find(self.store)
-                has_spoken = self.broker_id in progress.brokers or (
-                    # Nobody notes anything beside its logs in a restore before it has spoken. So this broker has, and the
-                    # znodes are a copy from the middle of that restore.
-                    is_outdated and not self.is_alone and self.copy.count.losses == progress.losses
+                has_reported = self.broker_id in progress.brokers or (
+                    # During a recovery, a broker writes its local copy only after it has reported. So this one has, and
+                    # the store is a backup from the middle of that recovery.
+                    detected_locally and not self.is_alone and self.copy.count.losses == progress.losses
                 )
-                if stat is None or has_spoken:  # none, or that of an earlier loss
-                    if not is_outdated:
+                if stat is None or has_reported:  # There is no recovery, or only that of an earlier loss.
+                    if not detected_locally:
                         return 0, frozenset()
                     await self.store.multi(
                         restore_progress.beginning(stat, RestoreProgress(losses=progress.losses + 1))
                     )
                     continue
                 losses = max(progress.losses, self.copy.count.losses + 1)
-                finders = progress.finders | ({self.broker_id} if is_outdated else frozenset())
-                now = progress._replace(finders=finders, losses=losses)
-                if now != progress:
-                    await self.store.set(restore_progress.WITNESSES, now.format(), stat.version)
+                finders = progress.finders | ({self.broker_id} if detected_locally else frozenset())
+                updated = progress._replace(finders=finders, losses=losses)
+                if updated != progress:
+                    await self.store.set(restore_progress.WITNESSES, updated.format(), stat.version)
                 return stat.czxid, progress.brokers
 
-    async def _end(self) -> None:
+    async def _mark_reported(self) -> None:
         while True:
-            with suppress(ConnectionLoss, BadVersion):  # another one has spoken meanwhile
+            with suppress(ConnectionLoss, BadVersion):  # Another broker has finished concurrently.
                 progress, stat = await restore_progress.find(self.store)
                 if stat is not None:
-                    me = {self.broker_id}
-                    spoken = RestoreProgress(progress.brokers | me, progress.finders - me, progress.losses)
-                    await self.store.set(restore_progress.WITNESSES, spoken.format(), stat.version)
+                    this_broker = {self.broker_id}
+                    reported = RestoreProgress(
+                        progress.brokers | this_broker, progress.finders - this_broker, progress.losses
+                    )
+                    await self.store.set(restore_progress.WITNESSES, reported.format(), stat.version)
                 return
 
     async def _replace_controller(self) -> None:
-        """The next one reads what was written."""
+        """Force a controller election, so that the new controller reads what was written."""
         with suppress(NoNode):
             await self.store.delete(znodes.CONTROLLER)
 
-    async def _brokers(self, began: int, ghosts_s: float) -> frozenset[int]:
-        """Those that are registered. The copy may have had some whose sessions are about to end."""
-        with trio.move_on_after(ghosts_s):
+    async def _live_brokers(self, start_zxid: int, stale_session_s: float) -> frozenset[int]:
+        """Return the registered brokers, after waiting for registrations from a backup to expire."""
+        with trio.move_on_after(stale_session_s):
             for name in await children(self.store, znodes.BROKER_IDS):
-                await self._wait_new(f"{znodes.BROKER_IDS}/{name}", began)
+                await self._wait_until_replaced(f"{znodes.BROKER_IDS}/{name}", start_zxid)
         names = await children(self.store, znodes.BROKER_IDS)
         return frozenset(int(each) for each in names if each.isdecimal())
 
-    async def _wait_new(self, path: str, began: int) -> None:
-        """Until the znode is none of before that transaction."""
+    async def _wait_until_replaced(self, path: str, start_zxid: int) -> None:
+        """Wait until the znode is gone, or was created after the recovery started."""
         while True:
             gone = OneChange()
             stat = await self.store.exists(path, gone)
-            if stat is None or stat.czxid > began:
+            if stat is None or stat.czxid > start_zxid:
                 return
             await gone.wait()
 
-    async def _raise_controller_epoch(self, began: int) -> int:
-        """Brokers that run since before the loss take no orders of an earlier controller than their last one."""
+    async def _raise_controller_epoch(self, start_zxid: int) -> int:
+        """Raise the controller epoch above the local copy's if it is lower, and return it.
+
+        Brokers that have run since before the loss reject requests with an older controller epoch than they have seen.
+        """
         while True:
             data, stat = await self.store.get(znodes.CONTROLLER_EPOCH)
             epoch = _epoch(data)
-            least = _epoch(self.copy.znodes.get(znodes.CONTROLLER_EPOCH)) if began else 0
-            if epoch >= least:
+            min_epoch = _epoch(self.copy.znodes.get(znodes.CONTROLLER_EPOCH)) if start_zxid else 0
+            if epoch >= min_epoch:
                 return epoch
             with suppress(ConnectionLoss, BadVersion):
-                above = znodes.format_controller_epoch(least + EPOCHS_SKIPPED)
-                await self.store.set(znodes.CONTROLLER_EPOCH, above, stat.version)
+                raised = znodes.format_controller_epoch(min_epoch + EPOCHS_SKIPPED)
+                await self.store.set(znodes.CONTROLLER_EPOCH, raised, stat.version)
 
-    async def _restore_settings(self, is_sure: bool) -> None:
-        """Of brokers and groups: those of the copy, where this broker is sure that they are the later ones."""
+    async def _restore_configs(self, detected_locally: bool) -> None:
+        """Restore the configs of entities other than topics. Overwrite stored ones only if the copy is known to be newer."""
         for path, data in self.copy.znodes.items():
             if path.startswith(f"{znodes.CONFIG}/") and not path.startswith(f"{znodes.CONFIG}/topics/"):
                 await self.store.ensure_paths([path.rpartition("/")[0]])
                 try:
                     await self.store.create(path, data)
                 except NodeExists:
-                    if is_sure:
+                    if detected_locally:
                         await self.store.set(path, data)
 
-    async def _hear_late_topics(
-        self, outcomes: list[Outcome], loss: Loss, looked_at: Collection[str], brought_back: Collection[str]
+    async def _report_late_topics(
+        self,
+        outcomes: list[Outcome],
+        context: Loss,
+        processed: Collection[str],
+        brought_back: Collection[str],
     ) -> list[Outcome]:
-        """Others may speak at the same time. What they have brought back since this broker looked waits for it, and what it
-        has brought back itself for those that had looked before. None of them has a log of such a topic, or it would have
-        been there. Each looks again when it has noted that it has spoken, so that the later one of two sees it.
+        """Resolve the races with brokers that report concurrently.
+
+        A topic that another broker recreated after this one listed the topics waits for this broker's report. Likewise,
+        a topic that this broker recreated waits for brokers that listed the topics earlier. None of those has a log of
+        the topic, or it would have recreated it. So every broker checks again after marking itself as finished, and of
+        any two, the later one sees the other's topics.
         """
         progress, _ = await restore_progress.find(self.store)
-        late = {*await children(self.store, znodes.BROKER_TOPICS)}.difference(looked_at)
+        late = {*await children(self.store, znodes.BROKER_TOPICS)}.difference(processed)
         late |= {
             each.topic
             for each in outcomes
@@ -198,8 +224,9 @@ class LogWitness(NamedTuple):
         }
         if not late:
             return outcomes
-        now = loss._replace(live=loss.live | progress.brokers)  # they do not speak again
-        topics = RestoredTopics(self._replace(take_home=lambda _: None), now)  # they are there already
+        updated = context._replace(live=context.live | progress.brokers)  # They will not report again.
+        # The logs are already in place.
+        topics = RestoredTopics(self._replace(take_home=lambda _: None), updated)
         found = chain.from_iterable(await each_of(sorted(late), topics.hear, TOPICS_AT_ONCE))
         waits_for = {each.topic: each.waits_for for each in found if not each.has_other}
         if await children(self.store, znodes.BROKER_IDS):
@@ -208,7 +235,7 @@ class LogWitness(NamedTuple):
 
 
 def _epoch(data: bytes | None) -> int:
-    """0 if it makes no sense: the next controller mends it."""
+    """Parse a controller epoch. Return 0 if it is malformed, which the next controller repairs."""
     try:
         return znodes.parse_controller_epoch(data)
     except znodes.MalformedZnode:

@@ -1,9 +1,12 @@
-"""ACLs come back with the other znodes when these were lost, or put back from an older copy: without them all may be open.
+"""Recovery of ACLs. Without them, a cluster whose metadata was lost or outdated could be open to everyone.
 
-The copy beside the logs has them if its broker had an authorizer. It says so by the path above all ACLs, so that "there were
-none" is told from "nobody knows". Whatever somebody has changed since the restore began counts. A broker that has found out
-itself that the znodes are older knows better than these: ACLs that were deleted since go again, for they may have allowed
-something.
+The local copy contains the ACLs if its broker had an authorizer. It then also contains their root path, which
+distinguishes "no ACLs" from "unknown". The rules are:
+
+1. A change that was made after the recovery started is kept.
+2. ACLs that are missing from the store are restored.
+3. A broker that detected the loss itself has newer ACLs than the store. It overwrites the stored ones, and deletes
+   those that it does not have, because they could grant access that was revoked.
 """
 
 from __future__ import annotations
@@ -22,29 +25,34 @@ KNOWN = acl_znodes.ROOTS[LITERAL]
 
 
 def noted(acls: Iterable[tuple[Pattern, Rules]]) -> dict[str, bytes]:
-    """What the copy has of them."""
-    found = {acl_znodes.path_of(pattern): acl_znodes.format_acls(rules) for pattern, rules in acls}
-    return {KNOWN: b"", **found}
+    """Return the entries of the local copy for these ACLs."""
+    by_path = {acl_znodes.path_of(pattern): acl_znodes.format_acls(rules) for pattern, rules in acls}
+    return {KNOWN: b"", **by_path}
 
 
 def are_of_acls(path: str) -> bool:
     return path == KNOWN or acl_znodes.pattern_of(path) is not None
 
 
-async def restore(store: Store, copy: Mapping[str, bytes], began: int, is_sure: bool) -> None:
-    """began: transaction with which the restore did. is_sure: this broker has found the loss itself. Raises: ZkError."""
+async def restore(store: Store, copy: Mapping[str, bytes], start_zxid: int, detected_locally: bool) -> None:
+    """Restore the ACLs of the local copy.
+
+    Args:
+        start_zxid: The transaction that started the recovery.
+        detected_locally: This broker has detected the loss itself.
+    """
     if KNOWN not in copy:
         return
     await store.ensure_paths(acl_znodes.PATHS)
     patterns = {pattern for path in copy if (pattern := acl_znodes.pattern_of(path)) is not None}
-    if is_sure:
+    if detected_locally:
         patterns |= await patterns_with_acls(store)
 
-    async def bring_back(pattern: Pattern) -> None:
+    async def restore_pattern(pattern: Pattern) -> None:
         path = acl_znodes.path_of(pattern)
         while True:
             stat = await store.exists(path)
-            if stat is not None and (stat.mzxid > began or not is_sure):
+            if stat is not None and (stat.mzxid > start_zxid or not detected_locally):
                 return
             data = copy.get(path)
             step: Step
@@ -56,13 +64,13 @@ async def restore(store: Store, copy: Mapping[str, bytes], began: int, is_sure: 
                 return
             else:
                 step = SetData(path, data, stat.version)
-            told = Create(
+            notification = Create(
                 acl_znodes.CHANGE_PREFIXES[pattern.form], acl_znodes.format_change(pattern), sequential=True
             )
             try:
-                await store.multi([step, told])
+                await store.multi([step, notification])
                 return
-            except (MultiError, NoNode):  # somebody else has changed it meanwhile
+            except (MultiError, NoNode):  # Another client has changed it concurrently.
                 continue
 
-    await each_of(sorted(patterns), bring_back)
+    await each_of(sorted(patterns), restore_pattern)

@@ -1,8 +1,8 @@
-"""What one broker's logs say of a topic to znodes that may be older (restore_from_logs.py says when).
+"""Metadata recovery for one topic, from one broker's logs. restore_from_logs.py explains when it runs.
 
-Theory of operation. A topic comes back, or loses its place to another one of its name, in one transaction or several that
-name the version of its znode. So whoever changes it at the same time is seen, and the topic is looked at anew. What is
-written for a partition follows from its state, from the log here, and from who was heard before
+A topic is recreated, or replaced by another of the same name, in transactions that are conditional on the versions of
+its znodes. A concurrent change therefore makes the attempt fail, and it is repeated from a fresh read. A partition's
+new state follows from its stored state, the local log, and the earlier reports
 (core/controller/restored_partitions.py).
 """
 
@@ -38,19 +38,23 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 MIN_ISR = "min.insync.replicas"
-KEPT = {"retention.ms": "-1", "retention.bytes": "-1"}
-"""Settings of a topic whose own are lost: nothing is deleted until somebody says so."""
+RETAIN_ALL = {"retention.ms": "-1", "retention.bytes": "-1"}
+"""The config of a topic whose own config is lost. It deletes nothing until an operator changes it."""
 COMPACTED = {"cleanup.policy": "compact"}
-GUESSES = (KEPT, COMPACTED)
-"""What brokers write whose copies do not know a topic yet; the copy of another one may."""
+GUESSED_CONFIGS = (RETAIN_ALL, COMPACTED)
+"""The configs that a broker writes if its local copy lacks the topic. Another broker's copy may replace them."""
 
 
 class Outcome(NamedTuple):
-    """What was done for a topic of which this broker has logs, or should have.
+    """The result of recovery for a topic of which this broker has logs, or should have.
 
-    partitions: all of them. is_back: it was not known, or not whole. settings: whether the copy has them; None if they were
-    there. waits_for: brokers that are to be heard before all of it has leaders. has_other: another topic has its name, and
-    these logs do not count.
+    Attributes:
+        logs: The number of its logs on this broker.
+        partitions: The total number of its partitions.
+        is_recovered: The store lacked the topic or some of its partitions.
+        has_config: Whether the local copy had its config, or None if the store had the topic.
+        waits_for: The brokers that must report before all partitions have leaders.
+        is_name_taken: Another topic has its name, so these logs are not used.
     """
 
     topic: str
@@ -63,11 +67,13 @@ class Outcome(NamedTuple):
 
 
 class Loss(NamedTuple):
-    """What a broker knows of the loss when it speaks of topics.
+    """What a broker knows about the recovery when it reports its topics.
 
-    began: transaction since which the znodes count; 0: they always have. is_sure: it has found the loss itself. live:
-    brokers that do not speak any more. silent: ends of logs, by broker that leads and knows of no loss. doomed: topics whose
-    deletion was begun.
+    Attributes:
+        start_zxid: The transaction after which the metadata is trusted. 0 means that all of it is.
+        detected_locally: This broker has detected the loss itself.
+        live: The brokers that will not report any more.
+        unaware_log_ends: The log end offsets of the registered brokers that are unaware of the loss.
     """
 
     began: int
@@ -79,107 +85,126 @@ class Loss(NamedTuple):
 
 
 def brokers_min_isr(copied: Mapping[str, bytes]) -> int:
-    """min.insync.replicas for topics that do not set it: the least by which any broker may have led. copied: znodes by path.
+    """Return the lowest default `min.insync.replicas` that any leader may have used, according to the local copy.
 
-    A server.properties is known to its broker alone. A setting for all brokers in the znodes goes before all of them.
+    Static configs of other brokers are unknown, so the result is 1 unless a cluster-wide dynamic setting overrides
+    them.
     """
-    every, above = znodes.config_path("brokers/<default>"), znodes.config_path("brokers/")
-    configs = [_config(path, data) for path, data in copied.items() if path.startswith(above)]
-    if MIN_ISR not in _config(every, copied.get(every)):
+    default_path, parent = znodes.config_path("brokers/<default>"), znodes.config_path("brokers/")
+    configs = [_config(path, data) for path, data in copied.items() if path.startswith(parent)]
+    if MIN_ISR not in _config(default_path, copied.get(default_path)):
         return 1
-    return min(_number(each[MIN_ISR]) for each in configs if MIN_ISR in each)
+    return min(_parse_min_isr(each[MIN_ISR]) for each in configs if MIN_ISR in each)
 
 
-def _number(value: str) -> int:
+def _parse_min_isr(value: str) -> int:
     return max(int(value), 1) if value.isdecimal() else 1
 
 
 def _config(path: str, data: bytes | None) -> Mapping[str, str]:
-    """Nothing where it cannot be read."""
+    """Parse a config znode. An unreadable one counts as empty."""
     with suppress(znodes.MalformedZnode):
         return znodes.parse_config(path, data)
     return {}
 
 
 class RestoredTopics:
-    """brought_back: topics that the znodes had not. missing: those that they have not, and of which there is no log here."""
+    """Recovers topics from one broker's logs.
 
-    def __init__(self, witness: LogWitness, loss: Loss) -> None:
-        self._witness, self._store = witness, witness.store
-        self._copied = witness.copy.znodes
-        self._loss = loss
+    Attributes:
+        recreated: The topics that the store lacked.
+        missing: The topics that are neither in the store nor in this broker's logs.
+    """
+
+    def __init__(self, reporter: LogWitness, context: Loss) -> None:
+        self._reporter, self._store = reporter, reporter.store
+        self._copied = reporter.copy.znodes
+        self._context = context
         self._min_isr = brokers_min_isr(self._copied)
-        self._named: set[int] | None = None  # brokers that the copy knows
+        self._known_brokers: set[int] | None = None  # the brokers in the local copy's assignments
         self.brought_back: set[str] = set()
         self.missing: set[str] = set()
 
     async def hear(self, name: str) -> list[Outcome]:
-        """Have the logs of topics of this name speak, and see what is there for want of a log. Raises: ZkError."""
+        """Report this broker's logs of the topic with this name, or that it has none. Retry after conflicts."""
         while True:
             try:
                 return await self._try_topic(name)
             except (BadVersion, ConnectionLoss, MultiError, NoNode, NodeExists) as error:
-                logger.debug("%s has changed meanwhile, or nobody knows: %s", name, error)
+                logger.debug(
+                    "Retrying the recovery of topic %s after a conflict or a lost connection: %s", name, error
+                )
             except znodes.MalformedZnode as error:
-                logger.error("a topic is passed over: %s", error)
+                logger.error("Skipping a topic during metadata recovery: %s", error)
                 return []
 
     async def _try_topic(self, name: str) -> list[Outcome]:
-        """One attempt. Raises: ZkError."""
-        mine = {topic_id: logs for (topic, topic_id), logs in self._witness.found.items() if topic == name}
+        local_logs = {
+            topic_id: logs for (topic, topic_id), logs in self._reporter.found.items() if topic == name
+        }
         try:
             data, stat = await self._store.get(znodes.topic_path(name))
         except NoNode:
-            known, version = None, None
+            stored, version = None, None
         else:
-            known, version = znodes.parse_topic(name, data), stat.version
-        if known is not None and stat.mzxid < self._loss.began and self._is_gone(name, known, mine):
+            stored, version = znodes.parse_topic(name, data), stat.version
+        if (
+            stored is not None
+            and stat.mzxid < self._context.began
+            and self._was_deleted(name, stored, local_logs)
+        ):
             await self._write(await removals(self._store, [name]))
-            known, version = None, None
-            if not mine:
-                logger.info("%s was deleted since, and is so again", name)
+            stored, version = None, None
+            if not local_logs:
+                logger.info("Deleting topic %s again: it was deleted after the metadata backup", name)
                 self.missing.add(name)
                 return []
-        elif known is None and not mine:  # or another broker has removed it since it was listed
+        elif stored is None and not local_logs:  # Another broker has removed it since it was listed.
             self.missing.add(name)
             return []
-        elif name in self._loss.doomed:
+        elif name in self._context.doomed:
             return []
-        if known is None:
-            topic_id = self._rightful(name, mine)
-        elif known.topic_id is None:  # an old tool has just written it
+        if stored is None:
+            topic_id = self._choose_topic_id(name, local_logs)
+        elif stored.topic_id is None:  # An old tool has just written it.
             return []
         else:
-            topic_id = known.topic_id
+            topic_id = stored.topic_id
         outcomes = [
-            Outcome(name, len(logs), has_other=True) for each, logs in mine.items() if each != topic_id
+            Outcome(name, len(logs), has_other=True) for each, logs in local_logs.items() if each != topic_id
         ]
-        logs = mine.get(topic_id, {})
-        if known is None or self._loss.began:
-            self._witness.take_home(logs.values())
-        return [*outcomes, await self._speak_of(name, topic_id, known, version, logs)]
+        logs = local_logs.get(topic_id, {})
+        if stored is None or self._context.began:
+            self._reporter.take_home(logs.values())
+        return [*outcomes, await self._report_topic(name, topic_id, stored, version, logs)]
 
-    def _is_gone(self, name: str, known: znodes.Assignment, mine: Collection[bytes]) -> bool:
-        """Was the topic deleted since? Then there is another one of its name here, or none in the later copy."""
-        if known.topic_id is None or known.topic_id in mine:
+    def _was_deleted(self, name: str, stored: znodes.Assignment, local_logs: Collection[bytes]) -> bool:
+        """Return whether the stored topic was deleted after the backup.
+
+        It was if this broker has logs of another topic with that name, or if a local copy that is known to be newer
+        lacks it.
+        """
+        if stored.topic_id is None or stored.topic_id in local_logs:
             return False
-        return bool(mine) or (
-            self._loss.is_sure and bool(self._copied) and znodes.topic_path(name) not in self._copied
+        return bool(local_logs) or (
+            self._context.is_sure and bool(self._copied) and znodes.topic_path(name) not in self._copied
         )
 
-    def _rightful(self, name: str, mine: Mapping[bytes, Mapping[int, FoundLog]]) -> bytes:
-        """Which of the topics of one name comes back: the one that the copy knows, or else that of the logs in their places,
-        or with the latest epochs.
+    def _choose_topic_id(self, name: str, local_logs: Mapping[bytes, Mapping[int, FoundLog]]) -> bytes:
+        """Choose which of several topics with the same name to recover.
+
+        Prefer the one in the local copy, then one whose logs are not strays, and then the one with the latest leader
+        epoch.
         """
         copied = self._copy_of(name)
-        if copied is not None and copied.topic_id is not None and copied.topic_id in mine:
+        if copied is not None and copied.topic_id is not None and copied.topic_id in local_logs:
             return copied.topic_id
 
         def rank(topic_id: bytes) -> tuple[bool, int]:
-            logs = mine[topic_id].values()
+            logs = local_logs[topic_id].values()
             return any(each.path == each.home for each in logs), max(each.reach.latest_epoch for each in logs)
 
-        return max(mine, key=rank)
+        return max(local_logs, key=rank)
 
     def _copy_of(self, name: str) -> znodes.Assignment | None:
         path = znodes.topic_path(name)
@@ -187,36 +212,37 @@ class RestoredTopics:
             return znodes.parse_topic(name, self._copied[path])
         return None
 
-    async def _speak_of(
+    async def _report_topic(
         self,
         name: str,
         topic_id: bytes,
-        known: znodes.Assignment | None,
+        stored: znodes.Assignment | None,
         version: int | None,
         logs: Mapping[int, FoundLog],
     ) -> Outcome:
-        """Writes what follows for a topic. version: of its znode. Raises: ZkError."""
+        """Write a topic's assignment, config and partition states. `version` is that of its znode, if it exists."""
         copied = self._copy_of(name)
         if copied is not None and copied.topic_id != topic_id:
             copied = None
-        settings, steps = await self._settings_of(name, known, copied)
-        min_isr = 1 if settings in GUESSES else self._min_isr
+        settings, steps = await self._recover_config(name, stored, copied)
+        min_isr = 1 if settings in GUESSED_CONFIGS else self._min_isr
         if MIN_ISR in settings:
-            min_isr = _number(settings[MIN_ISR])
-        rows = () if known is None else known.replicas
-        moved: tuple[tuple[int, ...], ...] = ()
-        if copied is not None and self._loss.began:  # else nobody else will speak
-            moved = copied.replicas
-        count = max([len(rows), len(moved), *(index + 1 for index in logs)])
+            min_isr = _parse_min_isr(settings[MIN_ISR])
+        rows = () if stored is None else stored.replicas
+        copied_replicas: tuple[tuple[int, ...], ...] = ()
+        # Without a recovery in progress, no other broker will report.
+        if copied is not None and self._context.began:
+            copied_replicas = copied.replicas
+        count = max([len(rows), len(copied_replicas), *(index + 1 for index in logs)])
         partitions: list[PartitionImage] = []
         waits_for: set[int] = set()
         groups: list[list[Step]] = [steps]
         for index in range(count):
-            partition, written, missing = await self._speak_of_partition(
+            partition, written, missing = await self._report_partition(
                 (name, index),
                 logs.get(index),
-                known if index < len(rows) else None,
-                moved[index] if index < len(moved) else None,
+                stored if index < len(rows) else None,
+                copied_replicas[index] if index < len(copied_replicas) else None,
                 min_isr,
             )
             partitions.append(partition)
@@ -236,15 +262,19 @@ class RestoredTopics:
             name,
             len(logs),
             count,
-            known is None or len(known.replicas) < count,
-            None if known is not None else copied is not None,
+            stored is None or len(stored.replicas) < count,
+            None if stored is not None else copied is not None,
             frozenset(waits_for),
         )
 
-    async def _settings_of(
-        self, name: str, known: znodes.Assignment | None, copied: znodes.Assignment | None
+    async def _recover_config(
+        self, name: str, stored: znodes.Assignment | None, copied: znodes.Assignment | None
     ) -> tuple[dict[str, str], list[Step]]:
-        """Of a topic, and what has to be written for them to be there: those of the copy, which are the later ones."""
+        """Return a topic's config and the steps that store it.
+
+        The local copy's config wins if it is known to be newer, or if the stored one is missing or a guess. If neither
+        has a config, guess one that deletes nothing.
+        """
         path = znodes.topic_config_path(name)
         try:
             data, stat = await self._store.get(path)
@@ -252,107 +282,113 @@ class RestoredTopics:
             data, stat = None, None
         was_guessed = (
             stat is not None
-            and stat.mzxid > self._loss.began > 0
-            and znodes.parse_config(path, data) in GUESSES
+            and stat.mzxid > self._context.began > 0
+            and znodes.parse_config(path, data) in GUESSED_CONFIGS
         )
-        if copied is not None and (self._loss.is_sure or (known is None and stat is None) or was_guessed):
-            later = self._copied.get(path, b"")
-            settings = znodes.parse_config(path, later)
-        elif known is not None or stat is not None:
+        if copied is not None and (self._context.is_sure or (stored is None and stat is None) or was_guessed):
+            copied_data = self._copied.get(path, b"")
+            settings = znodes.parse_config(path, copied_data)
+        elif stored is not None or stat is not None:
             return znodes.parse_config(path, data), []
-        elif name in self._witness.compacted or name in (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC):
+        elif name in self._reporter.compacted or name in (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC):
             settings = COMPACTED
         else:
-            settings = KEPT
+            settings = RETAIN_ALL
         if settings == znodes.parse_config(path, data):
             return settings, []
         data = znodes.format_config(settings)
         return settings, [Create(path, data) if stat is None else SetData(path, data, stat.version)]
 
-    async def _speak_of_partition(
+    async def _report_partition(
         self,
-        place: TopicPartition,
+        topic_partition: TopicPartition,
         found: FoundLog | None,
-        known: znodes.Assignment | None,
+        stored: znodes.Assignment | None,
         replicas: tuple[int, ...] | None,
         min_isr: int,
     ) -> tuple[PartitionImage, list[Step], set[int]]:
-        """The partition, what is written for it, and whom it waits for. known: what the znodes say of its topic; None if
-        they lack it. replicas: of the copy beside the logs; None if that says nothing. min_isr: replicas that have all that
-        is committed, at the least. Raises: ZkError, MalformedZnode.
+        """Return a partition's new state, the steps that write it, and the brokers whose reports it still needs.
+
+        Args:
+            stored: The topic's assignment in the store, or None if that lacks the partition.
+            replicas: The replicas according to the local copy, if it has them.
+            min_isr: The minimum number of replicas that have every committed record.
         """
-        topic, index = place
+        topic, index = topic_partition
         path = znodes.state_path(topic, index)
-        reaches = -1 if found is None else found.reach.latest_epoch
-        said = self._testimony(found)
+        log_epoch = -1 if found is None else found.reach.latest_epoch
+        report = self._log_report(found)
         leader_end: int | None = None
-        before: Heard | None = {}
+        earlier_reports: Heard | None = {}
         steps: list[Step] = []
-        stat = None if known is None else await self._store.exists(path)
+        stat = None if stored is None else await self._store.exists(path)
         if stat is None:
-            if known is None:
+            if stored is None:
                 steps.append(Create(znodes.partition_path(topic, index)))
             else:
                 await self._store.ensure_paths([znodes.partition_path(topic, index)])
-                replicas = known.replicas[index]
-            partition = PartitionImage(index, NO_LEADER, 0, (), replicas or self._everybody(), -1)
+                replicas = stored.replicas[index]
+            partition = PartitionImage(index, NO_LEADER, 0, (), replicas or self._candidate_replicas(), -1)
         else:
-            assert known is not None
+            assert stored is not None
             data, stat = await self._store.get(path)
-            partition = znodes.parse_state(topic, index, data, stat.version, known)
-            before = partition.heard
-            if found is not None and partition.leader in self._loss.silent:
-                leader_end = self._loss.silent[partition.leader].get(place, 0)
+            partition = znodes.parse_state(topic, index, data, stat.version, stored)
+            earlier_reports = partition.heard
+            if found is not None and partition.leader in self._context.silent:
+                leader_end = self._context.silent[partition.leader].get(topic_partition, 0)
             if (
-                before is None
-                and stat.mzxid > self._loss.began
-                and reaches <= partition.leader_epoch
-                and not falls_short(partition, said, leader_end)
+                earlier_reports is None
+                and stat.mzxid > self._context.began
+                and log_epoch <= partition.leader_epoch
+                and not falls_short(partition, report, leader_end)
             ):
-                # It was decided behind the loss; by who did not know of this one, maybe.
+                # The state was decided after the loss and stands. But its author may not have known of this replica.
                 if (
-                    self._loss.began
+                    self._context.began
                     and found is not None
-                    and self._witness.broker_id not in partition.replicas
+                    and self._reporter.broker_id not in partition.replicas
                 ):
-                    partition = partition._replace(replicas=(*partition.replicas, self._witness.broker_id))
+                    partition = partition._replace(replicas=(*partition.replicas, self._reporter.broker_id))
                 return partition, [], set()
             if replicas is not None:
-                # The first copy that speaks is later than the znodes, and none need be the latest: nobody is left out.
-                if before is not None or not self._loss.is_sure:
+                # The first copy to be reported is newer than the store, but no copy is certain to be the latest. So later
+                # reports only add replicas.
+                if earlier_reports is not None or not self._context.is_sure:
                     replicas = tuple(dict.fromkeys((*partition.replicas, *replicas)))
                 partition = partition._replace(replicas=replicas, adding=(), removing=())
-        if found is not None or self._witness.broker_id in partition.replicas:
-            now, now_heard = heard(partition, before or {}, said, self._loss.live, min_isr, leader_end)
-        elif (stat is not None and before is not None) or partition.leader in self._loss.live:
+        if found is not None or self._reporter.broker_id in partition.replicas:
+            updated, reports = heard(
+                partition, earlier_reports or {}, report, self._context.live, min_isr, leader_end
+            )
+        elif (stat is not None and earlier_reports is not None) or partition.leader in self._context.live:
             return partition, [], set()
         else:
-            now, now_heard = unheard(partition), {}
-        waits_for = set() if now_heard is None else {*now.replicas} - now_heard.keys()
-        state = znodes.format_state(now._replace(heard=now_heard), self._loss.controller_epoch)
+            updated, reports = unheard(partition), {}
+        waits_for = set() if reports is None else {*updated.replicas} - reports.keys()
+        state = znodes.format_state(updated._replace(heard=reports), self._context.controller_epoch)
         if stat is None:
-            return now, [*steps, Create(path, state)], waits_for
-        return now, [SetData(path, state, partition.partition_epoch)], waits_for
+            return updated, [*steps, Create(path, state)], waits_for
+        return updated, [SetData(path, state, partition.partition_epoch)], waits_for
 
-    def _everybody(self) -> tuple[int, ...]:
-        """Who may have a replica of a partition that is newer than the copy: every broker that the copy knows."""
-        if not self._loss.began or self._witness.is_alone:
-            return (self._witness.broker_id,)
-        if self._named is None:
-            above = f"{znodes.BROKER_TOPICS}/"
-            names = (path.removeprefix(above) for path in self._copied if path.startswith(above))
+    def _candidate_replicas(self) -> tuple[int, ...]:
+        """Return the possible replicas of a partition that is newer than the local copy: every broker in the copy."""
+        if not self._context.began or self._reporter.is_alone:
+            return (self._reporter.broker_id,)
+        if self._known_brokers is None:
+            parent = f"{znodes.BROKER_TOPICS}/"
+            names = (path.removeprefix(parent) for path in self._copied if path.startswith(parent))
             topics = (self._copy_of(name) for name in names)
             rows = chain.from_iterable(each.replicas for each in topics if each is not None)
-            self._named = {self._witness.broker_id, *chain.from_iterable(rows)}
-        return tuple(sorted(self._named))
+            self._known_brokers = {self._reporter.broker_id, *chain.from_iterable(rows)}
+        return tuple(sorted(self._known_brokers))
 
-    def _testimony(self, found: FoundLog | None) -> LogTestimony:
-        witness, loss = self._witness, self._loss
+    def _log_report(self, found: FoundLog | None) -> LogTestimony:
+        reporter, context = self._reporter, self._context
         if found is not None:
             log, latest_epoch = (found.reach.written_epoch, found.reach.end_offset), found.reach.latest_epoch
         else:
-            log, latest_epoch = NO_LOG if loss.began and not witness.is_alone else (-1, 0), -1
-        return LogTestimony(witness.broker_id, log, latest_epoch, loss.is_sure, witness.life)
+            log, latest_epoch = NO_LOG if context.began and not reporter.is_alone else (-1, 0), -1
+        return LogTestimony(reporter.broker_id, log, latest_epoch, context.is_sure, reporter.life)
 
     async def _write(self, groups: Iterable[Iterable[Step]]) -> None:
         for steps in transactions([list(each) for each in groups]):

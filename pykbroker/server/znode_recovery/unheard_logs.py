@@ -1,8 +1,9 @@
-"""How far the logs of brokers go that are registered, and have not spoken of a loss of the znodes.
+"""Fetching the log end offsets of a registered broker that is unaware of a metadata loss.
 
-A machine that had the znodes and a broker is put back from a copy as a whole. That broker finds what it knows, leads what it
-led, and lacks all that was written since. Others find out when they start (restore_from_logs.py). They ask it what it has
-before they follow it, and wait for the answer as long as it may be recovering its logs.
+If a machine with both the metadata and a broker is restored from a backup, that broker sees nothing wrong. It keeps its
+leaderships, but lacks everything that was written after the backup. The other brokers detect the loss when they start
+(restore_from_logs.py). Before they follow that broker, they ask for its log end offsets, and wait long enough for its
+log recovery.
 """
 
 from __future__ import annotations
@@ -24,41 +25,44 @@ from zk.store import Store
 
 logger = get_logger(__name__)
 
-LONGEST_WAIT_S = 60.0
+MAX_WAIT_S = 60.0
 RETRY_S = 0.5
-ANSWER_S = 10.0
-ASKED_AT_ONCE = 1000  # partitions
+REQUEST_TIMEOUT_S = 10.0
+MAX_PARTITIONS_PER_REQUEST = 1000
 
 Connect = Callable[[BrokerImage], Peer]
 
 
 async def ends_of(
-    store: Store, connect: Connect, broker_id: int, places: Iterable[TopicPartition]
+    store: Store, connect: Connect, broker_id: int, partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, int] | None:
-    """Where these of its logs end; without those that it does not lead, or does not tell in time. None: it is gone, or its
-    registration was that of a session from the copy. Raises: ZkError.
+    """Return a broker's log end offsets. Partitions that it does not have, or does not report in time, are omitted.
+
+    Return None if the broker's registration disappears, as one from a backup does when its session expires.
     """
-    found: dict[TopicPartition, int] = {}
-    left = iter(places)
+    end_offsets: dict[TopicPartition, int] = {}
+    remaining = iter(partitions)
     peer: Peer | None = None
-    with trio.move_on_after(LONGEST_WAIT_S) as patience:
-        while asked := [*islice(left, ASKED_AT_ONCE)]:
+    with trio.move_on_after(MAX_WAIT_S) as scope:
+        while batch := [*islice(remaining, MAX_PARTITIONS_PER_REQUEST)]:
             while True:
                 try:
                     data, stat = await store.get(znodes.broker_path(broker_id))
                     peer = peer or connect(parse_broker(broker_id, data, stat.czxid))
-                    ends = await log_ends(peer, asked, ANSWER_S)
+                    ends = await log_ends(peer, batch, REQUEST_TIMEOUT_S)
                     break
                 except NoNode:
                     return None
                 except znodes.MalformedZnode:
-                    return found
+                    return end_offsets
                 except OSError as error:
-                    logger.debug("broker %d cannot be asked for its logs now: %s", broker_id, error)
+                    logger.debug(
+                        "Failed to get the log end offsets of broker %d; retrying: %s", broker_id, error
+                    )
                     await trio.sleep(RETRY_S)
-            found |= {place: end for place, (_, end) in ends.items()}
-    if patience.cancelled_caught:
-        logger.warning("broker %d does not say what it has in its logs", broker_id)
+            end_offsets |= {partition: end for partition, (_, end) in ends.items()}
+    if scope.cancelled_caught:
+        logger.warning("Broker %d did not report its log end offsets within %g s", broker_id, MAX_WAIT_S)
     if peer is not None:
         await peer.aclose()
-    return found
+    return end_offsets

@@ -31,7 +31,7 @@ def test_broker_registration_as_observed() -> None:
     assert parse_broker(0, text, 27) == broker
 
 
-def test_broker_rack_stands_behind_the_endpoints() -> None:
+def test_rack_follows_the_endpoints() -> None:
     broker = BrokerImage(4, 9, (Endpoint("INTERNAL", "::1", 9093), Endpoint("PLAINTEXT", "host", 1)), "r4")
     text = format_broker(broker, 5)
     assert b'"endpoints":["INTERNAL://[::1]:9093","PLAINTEXT://host:1"],"rack":"r4","jmx_port":-1' in text
@@ -44,7 +44,7 @@ def test_the_first_epoch_of_a_broker_is_a_zxid() -> None:
     assert parse_broker(4, format_broker(broker, 5), broker.epoch) == broker
 
 
-def test_broker_s_log_directories_may_have_any_names() -> None:
+def test_log_directories_may_have_any_name() -> None:
     endpoints = (Endpoint("PLAINTEXT", "h", 1),)
     text = format_broker(BrokerImage(4, 9, endpoints, log_dirs=("/a b", "/\udcff\xe9"), cordoned=("*",)), 5)
     parsed = parse_broker(4, text, 9)
@@ -100,7 +100,7 @@ def test_partition_state_after_an_unclean_election() -> None:
     assert parsed.leader_recovery_state == 1
 
 
-def test_partition_state_names_the_lives_of_the_logs_in_sync() -> None:
+def test_partition_state_records_isr_incarnations() -> None:
     state = partition(0, (2, 1), whole={2: 7, 1: -(2**40)})
     text = znodes.format_state(state, 3)
     assert text.endswith(b',"isr":[2,1],"whole":{"2":7,"1":-1099511627776}}')
@@ -130,14 +130,14 @@ def test_small_znodes_as_observed() -> None:
 
 
 @pytest.mark.parametrize("value", ["plain", 'a"b\\c', "tab\there", "grüße", "\x7f", "\u2028", ""])
-def test_handmade_json_says_what_was_meant(value: str) -> None:
+def test_encoders_produce_the_intended_json(value: str) -> None:
     assert json.loads(znodes.format_config({value or "k": value})) == {
         "version": 1,
         "config": {value or "k": value},
     }
 
 
-def test_text_beyond_ascii_stands_as_utf_8() -> None:
+def test_non_ascii_text_is_stored_as_utf_8() -> None:
     assert "grüße".encode() in znodes.format_config({"k": "grüße"})
 
 
@@ -158,7 +158,7 @@ def test_entity_names_are_encoded_as_kafkas_sanitizer_does(name: str, path: str)
 @pytest.mark.parametrize(
     "data", [None, b"", b"[]", b"{", b'{"partitions":{"1":[1]},"version":3}', b'{"version":3}']
 )
-def test_what_is_no_topic_is_refused_with_its_path(data: bytes | None) -> None:
+def test_malformed_topic_is_rejected_with_its_path(data: bytes | None) -> None:
     with pytest.raises(MalformedZnode, match="/brokers/topics/t "):
         znodes.parse_topic("t", data)
 
@@ -167,7 +167,7 @@ def test_an_id_is_22_characters() -> None:
     assert format_uuid(bytes(16)) == "A" * 22
     assert format_uuid(b"\xff" * 16) == "_" * 21 + "w"
     for text in ("", "short", "A" * 23, "ü" * 22):
-        with pytest.raises(ValueError, match="id"):
+        with pytest.raises(ValueError, match="an ID"):
             parse_uuid(text)
 
 

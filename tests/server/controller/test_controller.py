@@ -106,7 +106,7 @@ async def test_log_dirs_and_store_must_belong_together(tmp_path: Path) -> None:
             == "khgGIW-wQ9-jiTWI2oHo1g"
         )
         assert await broker_registration.prepare(store, None, clock) == "khgGIW-wQ9-jiTWI2oHo1g"
-        with pytest.raises(StartError, match="belong to the cluster eCjo"):
+        with pytest.raises(StartError, match="belong to cluster eCjo"):
             await broker_registration.prepare(store, "eCjoMik0TKymiqIbJegi8g", clock)
 
 
@@ -119,7 +119,7 @@ async def test_new_cluster_takes_the_configured_id_and_then_rejects_another(tmp_
 
 
 async def test_two_brokers_of_one_id_do_not_start(tmp_path: Path) -> None:
-    with pytest.raises(StartError, match=r"broker\.id=0 is registered already"):
+    with pytest.raises(StartError, match=r"already registered with broker\.id=0"):
         async with cluster_at(tmp_path, other_brokers=(BrokerImage(0, 0, ()),)):
             pass
 

@@ -114,7 +114,7 @@ async def is_cut(stream: trio.abc.Stream) -> bool:
         return True
 
 
-def test_who_a_client_is_by_its_certificate() -> None:
+def test_certificate_determines_the_principal() -> None:
     async def main() -> None:
         async with port(ssl_client_auth="requested") as each:
             assert await each.principal() == ANONYMOUS
@@ -135,7 +135,7 @@ def test_who_a_client_is_by_its_certificate() -> None:
     run(main)
 
 
-def test_a_bug_ends_one_handshake_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_error_fails_only_one_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> None:
         raise ZeroDivisionError
 
@@ -150,7 +150,7 @@ def test_a_bug_ends_one_handshake_alone(monkeypatch: pytest.MonkeyPatch) -> None
     run(main)
 
 
-def test_a_plain_client_is_told_of_in_one_line(caplog: pytest.LogCaptureFixture) -> None:
+def test_plaintext_client_is_logged_in_one_line(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         async with port() as each:
             for _ in range(9):
@@ -165,7 +165,7 @@ def test_a_plain_client_is_told_of_in_one_line(caplog: pytest.LogCaptureFixture)
     assert "security.protocol=SSL" in line
 
 
-def test_who_never_ends_his_handshake_is_cut_and_others_come_in_meanwhile(
+def test_stalled_handshake_is_closed_and_blocks_no_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
@@ -200,7 +200,7 @@ def test_who_never_ends_his_handshake_is_cut_and_others_come_in_meanwhile(
     run(main)
 
 
-def test_clients_that_all_come_at_once_wait_for_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simultaneous_handshakes_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only who keeps the broker waiting gives way."""
     monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
 
@@ -213,7 +213,7 @@ def test_clients_that_all_come_at_once_wait_for_each_other(monkeypatch: pytest.M
     run(main)
 
 
-def test_clients_from_far_away_may_come_at_once_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simultaneous_handshakes_succeed_with_high_latency(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handshakes, "MOST_AT_ONCE", 5)
 
     async def main() -> None:
@@ -226,7 +226,7 @@ def test_clients_from_far_away_may_come_at_once_too(monkeypatch: pytest.MonkeyPa
     run(main)
 
 
-def test_newcomers_make_room() -> None:
+def test_pending_connections_are_evicted() -> None:
     """max.connections are not for those who say nothing."""
 
     async def main() -> None:
@@ -244,7 +244,7 @@ def test_newcomers_make_room() -> None:
     run(main)
 
 
-def test_a_login_has_its_time_too() -> None:
+def test_sasl_authentication_times_out() -> None:
     class Login(Echo):
         def serve(self, connection: Connection, buffer: Any, start: int, end: int) -> Any:
             if bytes(buffer[start:end]) == b"let me in":
@@ -287,7 +287,7 @@ def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCapt
             file.write_text("half of")
             await trio.sleep(60)
             assert tls.context is first
-            [line] = [each for each in caplog.messages if "keeps the certificates" in each]
+            [line] = [each for each in caplog.messages if "keeping the old ones" in each]
             assert str(file) in line, "told once"
             file.write_bytes(renewed)
             await trio.sleep(LOOK_S + 1)
@@ -310,7 +310,7 @@ def test_new_certificates_need_no_restart(tmp_path: Path, caplog: pytest.LogCapt
         ("ssl.keystore.location", "broker\0.pem"),
     ],
 )
-def test_no_value_that_cannot_be_used_ends_the_broker(
+def test_invalid_tls_setting_does_not_stop_the_broker(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, setting: str, value: str
 ) -> None:
     """AlterConfigs may set it while the broker runs."""
@@ -328,14 +328,14 @@ def test_no_value_that_cannot_be_used_ends_the_broker(
             certificates.settings_changed()
             await trio.sleep(LOOK_S * 3)
             assert tls.context is first
-            [line] = [each for each in caplog.messages if "keeps the certificates" in each]
+            [line] = [each for each in caplog.messages if "keeping the old ones" in each]
             assert setting in line, "told once, with its cause"
             nursery.cancel_scope.cancel()
 
     run(main)
 
 
-def test_certificates_set_by_a_request_count_again_after_a_restart(tmp_path: Path) -> None:
+def test_dynamic_certificates_apply_after_a_restart(tmp_path: Path) -> None:
     """The listener opens with those that the start was given."""
     file, renewed = tmp_path / "broker.pem", tmp_path / "renewed.pem"
     file.write_text(BROKER)

@@ -16,18 +16,18 @@ def told(host: str, port: int) -> list[str]:
     return lines
 
 
-def test_a_port_of_this_machine_where_nobody_listens() -> None:
+def test_closed_loopback_port_is_reported() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))  # and does not listen
         port = taken.getsockname()[1]
         (line,) = told("127.0.0.1", port)
-        assert f"clients are sent to 127.0.0.1:{port}" in line
+        assert f"advertised address 127.0.0.1:{port} is unreachable" in line
         assert "set advertised.listeners" in line
         taken.listen()
         assert told("127.0.0.1", port) == []
 
 
-def test_a_name_that_only_containers_know(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresolvable_name_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     def unknown(*_: object, **__: object) -> None:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
@@ -37,7 +37,7 @@ def test_a_name_that_only_containers_know(monkeypatch: pytest.MonkeyPatch) -> No
     assert "Name or service not known" in line
 
 
-def test_other_machines_are_left_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_remote_addresses_are_not_probed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         socket, "getaddrinfo", lambda *_, **__: [(socket.AF_INET, 1, 6, "", ("192.0.2.1", 9092))]
     )

@@ -70,7 +70,7 @@ def until(last: int, heard: list[int]) -> Callable[[Any], Any]:
     return go_on
 
 
-def test_it_goes_on_until_there_is_nothing_to_ask() -> None:
+def test_chain_runs_until_there_is_no_next_request() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         heard: list[int] = []
         async with trio.open_nursery() as nursery:
@@ -86,7 +86,7 @@ def test_it_goes_on_until_there_is_nothing_to_ask() -> None:
     talk(main)
 
 
-def test_a_connection_that_is_lost_between_two_conversations_is_made_anew() -> None:
+def test_connection_lost_between_runs_is_reopened() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         heard: list[int] = []
         for _ in range(2):
@@ -136,12 +136,12 @@ async def be_silent(stream: trio.abc.Stream) -> None:
         (close_half_way, "the connection was closed"),
         (announce_too_much, f"is above the limit of {LARGEST_ANSWER}"),
         (answer_another_question, "answer 7 to request 1"),
-        (answer_nonsense, "it does not speak as a broker"),
+        (answer_nonsense, "invalid Kafka response"),
         (say_more_than_asked, "answer 1 to request 2"),
-        (be_silent, "no answer in time"),
+        (be_silent, "no response within 30 s"),
     ],
 )
-def test_what_goes_wrong_is_said_and_the_next_one_begins_anew(
+def test_failure_is_reported_and_the_next_run_reconnects(
     wrong: Callable[[trio.abc.Stream], Awaitable[None]], reason: str
 ) -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
@@ -163,7 +163,7 @@ def test_what_goes_wrong_is_said_and_the_next_one_begins_anew(
     talk(main)
 
 
-def test_whoever_is_cancelled_hears_no_answer_of_before() -> None:
+def test_cancellation_discards_the_pending_response() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         heard: list[int] = []
         with trio.move_on_after(1):
@@ -178,7 +178,7 @@ def test_whoever_is_cancelled_hears_no_answer_of_before() -> None:
     talk(main)
 
 
-def test_nobody_there() -> None:
+def test_refused_connection_raises_unreachable() -> None:
     async def main(conversation: RequestChain, listening: trio.abc.Listener[trio.abc.Stream]) -> None:
         await listening.aclose()
         with pytest.raises(Unreachable):

@@ -92,14 +92,14 @@ def test_token_expiry_is_parsed() -> None:
     silent = provider.token("broker", exp=None)
     answer = json.dumps({"access_token": silent, "expires_in": 50}).encode()
     assert read_token(answer, NOW_MS, is_answer=True) == (silent, NOW_MS + 50_000)
-    with pytest.raises(OSError, match="does not say when it expires"):
+    with pytest.raises(OSError, match="has no expiry time"):
         read_token(silent.encode(), NOW_MS, is_answer=False)
 
 
 @pytest.mark.parametrize("document", [b"", b"{}", b"[]", b"secret", b'{"access_token":7}', b"\xff", b"null"])
 def test_invalid_token_is_not_revealed_in_the_error(document: bytes) -> None:
     for is_answer in (True, False):
-        with pytest.raises(OSError, match="what came is no token") as refused:
+        with pytest.raises(OSError, match="is not a valid token") as refused:
             read_token(document, NOW_MS, is_answer)
         assert "secret" not in str(refused.value)
 
@@ -118,7 +118,7 @@ async def test_token_file_is_reread_before_expiry(
     async def first() -> str:
         return (await tokens.client()).first().decode().split()[1].strip("\x01")
 
-    with pytest.raises(OSError, match="no token from"):
+    with pytest.raises(OSError, match="failed to get a token from"):
         await first()
     await trio.sleep(1)
     file.write_text(old := provider.token("broker"))
@@ -139,10 +139,10 @@ async def test_token_file_is_reread_before_expiry(
     ("settings", "fix"),
     [
         ({}, "needs a token"),
-        ({OWN: "https://idp.example/token"}, "wants to know who asks"),
+        ({OWN: "https://idp.example/token"}, "needs client credentials"),
         (
             {OWN: "https://idp.example/token", "sasl.jaas.config": f'{MODULE} clientId="b";'},
-            "wants to know who",
+            "needs client credentials",
         ),
     ],
     ids=["nothing", "no client", "no secret"],

@@ -21,7 +21,7 @@ from tests.server.cluster_fixture import BROKER_ID, cluster_at
 from zk.store import Store
 
 
-async def test_a_topic_may_be_gone_by_the_time_that_it_is_looked_at(
+async def test_topic_deleted_after_listing_is_skipped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def listed(store: Store, path: str) -> list[str]:
@@ -30,11 +30,11 @@ async def test_a_topic_may_be_gone_by_the_time_that_it_is_looked_at(
     monkeypatch.setattr(restore_from_logs, "children", listed)
     async with cluster_at(tmp_path) as cluster:
         witness = LogWitness(cluster.store, BROKER_ID, {}, ZnodesCopy(), (), is_alone=True)
-        assert await witness.speak(is_outdated=True) == []
+        assert await witness.speak(detected_locally=True) == []
 
 
 @pytest.mark.parametrize("looks_first", ["who has the log", "who has none"])
-async def test_a_topic_that_comes_back_while_another_broker_speaks_waits_for_nobody(
+async def test_topic_recreated_during_another_report_does_not_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, looks_first: str
 ) -> None:
     """The other one has lost its disk. It has looked at the topics before this one was back, or speaks in between."""
@@ -46,7 +46,7 @@ async def test_a_topic_that_comes_back_while_another_broker_speaks_waits_for_nob
     async def listed(store: Store, path: str) -> list[str]:
         names = await children(store, path)
         if path == znodes.BROKER_TOPICS and later:
-            await later.pop().speak(is_outdated=True)
+            await later.pop().speak(detected_locally=True)
         return names
 
     monkeypatch.setattr(restore_from_logs, "children", listed)
@@ -55,13 +55,13 @@ async def test_a_topic_that_comes_back_while_another_broker_speaks_waits_for_nob
         has_none = LogWitness(cluster.store, 2, {}, ZnodesCopy(), (), is_alone=False)
         first, second = (has_log, has_none) if looks_first == "who has the log" else (has_none, has_log)
         later.append(second)
-        await first.speak(is_outdated=True)
+        await first.speak(detected_locally=True)
         data, _ = await cluster.store.get(znodes.state_path("t", 0))
         assert b"witnesses" not in (data or b""), "it waits for a broker that has spoken"
         assert b'"isr":[1]' in (data or b"")
 
 
-async def test_a_topic_that_one_broker_deletes_again_and_another_brings_back_waits_for_nobody(
+async def test_topic_deleted_by_one_report_and_recreated_by_another_does_not_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It was made when the older znodes were there already, and only one of its replicas has a log yet."""
@@ -73,7 +73,7 @@ async def test_a_topic_that_one_broker_deletes_again_and_another_brings_back_wai
     async def heard(*arguments: Any) -> Any:
         found = await each_of(*arguments)
         if later:
-            await later.pop().speak(is_outdated=True)
+            await later.pop().speak(detected_locally=True)
         return found
 
     monkeypatch.setattr(restore_from_logs, "each_of", heard)
@@ -81,13 +81,13 @@ async def test_a_topic_that_one_broker_deletes_again_and_another_brings_back_wai
         await cluster.store.create(znodes.topic_path("t"), topic)
         later.append(LogWitness(cluster.store, 1, {("t", topic_id): {0: log}}, copy, (), is_alone=False))
         others = ZnodesCopy(znodes={znodes.topic_path("other"): topic})
-        await LogWitness(cluster.store, 2, {}, others, (), is_alone=False).speak(is_outdated=True)
+        await LogWitness(cluster.store, 2, {}, others, (), is_alone=False).speak(detected_locally=True)
         data, _ = await cluster.store.get(znodes.state_path("t", 0))
         assert b"witnesses" not in (data or b""), "it waits for a broker that has spoken"
         assert b'"isr":[1]' in (data or b"")
 
 
-async def test_a_copy_that_was_made_during_an_earlier_restore_has_all_logs_speak_again(
+async def test_backup_from_an_earlier_recovery_makes_all_brokers_report(
     tmp_path: Path,
 ) -> None:
     """Broker 2 had spoken then, and has lost its disk since."""
@@ -99,11 +99,11 @@ async def test_a_copy_that_was_made_during_an_earlier_restore_has_all_logs_speak
     async with cluster_at(tmp_path) as cluster:
         earlier = restore_progress.RestoreProgress(frozenset({2}), losses=1)
         await cluster.store.create(restore_progress.WITNESSES, earlier.format())
-        await LogWitness(cluster.store, 1, logs, noted, (), is_alone=False).speak(is_outdated=True)
-        await LogWitness(cluster.store, 3, logs, noted, (), is_alone=False).speak(is_outdated=False)
+        await LogWitness(cluster.store, 1, logs, noted, (), is_alone=False).speak(detected_locally=True)
+        await LogWitness(cluster.store, 3, logs, noted, (), is_alone=False).speak(detected_locally=False)
         progress, _ = await restore_progress.find(cluster.store)
         assert progress.brokers == {1, 3}, "a broker that is among them does not speak at its start"
-        await LogWitness(cluster.store, 2, {}, ZnodesCopy(), (), is_alone=False).speak(is_outdated=False)
+        await LogWitness(cluster.store, 2, {}, ZnodesCopy(), (), is_alone=False).speak(detected_locally=False)
         data, _ = await cluster.store.get(znodes.state_path("t", 0))
         assert b'"isr":[1,3]' in (data or b"")
 
@@ -118,7 +118,7 @@ async def test_a_copy_that_was_made_during_an_earlier_restore_has_all_logs_speak
         ({"<default>": "many"}, 1),
     ],
 )
-def test_how_many_replicas_have_what_was_committed(configs: dict[str, str], expected: int) -> None:
+def test_default_min_isr(configs: dict[str, str], expected: int) -> None:
     copied = {
         znodes.config_path(f"brokers/{broker}"): znodes.format_config({"min.insync.replicas": value})
         for broker, value in configs.items()
@@ -130,7 +130,7 @@ def test_how_many_replicas_have_what_was_committed(configs: dict[str, str], expe
     ("default", "config", "leads"),
     [("1", {}, False), ("2", {}, True), ("2", {"min.insync.replicas": "1"}, False), ("2", None, False)],
 )
-async def test_a_setting_of_all_brokers_shortens_the_wait_for_a_log(
+async def test_cluster_wide_min_isr_reduces_the_required_reports(
     tmp_path: Path, default: str, config: dict[str, str] | None, leads: bool
 ) -> None:
     """config: None if the copy lacks the topic, whose own setting nobody knows then."""
@@ -150,6 +150,6 @@ async def test_a_setting_of_all_brokers_shortens_the_wait_for_a_log(
         witness = LogWitness(
             cluster.store, 1, {("t", topic_id): {0: log}}, ZnodesCopy(znodes=copied), (), is_alone=False
         )
-        await witness.speak(is_outdated=True)
+        await witness.speak(detected_locally=True)
         data, _ = await cluster.store.get(znodes.state_path("t", 0))
         assert (b'"isr":[1]' in (data or b"")) is leads

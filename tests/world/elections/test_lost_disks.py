@@ -136,7 +136,7 @@ async def test_a_broker_starts_without_a_directory_that_cannot_be_used(
         listeners = {"broker.id": "0", "listeners": "PLAINTEXT://b0:9092", "zookeeper.connect": "zk:2181"}
         with pytest.raises(ExceptionGroup) as failure:
             await Broker(BrokerConfig(listeners), cluster.paths, cluster.host(0).world).run(lambda: None)
-        assert failure.group_contains(StartError, match="No other broker has the logs of . partitions there")
+        assert failure.group_contains(StartError, match="It has the only replicas of . partitions")
     # It is mounted as before.
     await cluster.start(0)
     for topic in ("t", "u", *(f"alone{number}" for number in range(6))):
@@ -312,7 +312,7 @@ async def test_a_second_broker_of_the_same_id_says_nothing_of_the_first_ones_log
         given = {"broker.id": "0", "listeners": "PLAINTEXT://other:9092"}
         with pytest.raises(ExceptionGroup) as caught:
             await Broker(BrokerConfig(cluster.settings | given), cluster.paths, host.world).run(lambda: None)
-        assert caught.group_contains(StartError, match="registered already")
+        assert caught.group_contains(StartError, match="already registered")
     assert cluster.isr("t") == {0, 1, 2}
     # The first one's logs still count.
     cluster.kill_all()

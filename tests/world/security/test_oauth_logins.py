@@ -137,11 +137,11 @@ async def test_delegation_token_authenticates_its_owner_on_every_broker(world: M
         wrong = login_of("SCRAM-SHA-256", made.token_id, "guessed", here.clock, by_token=True)
         without = login_of("SCRAM-SHA-256", made.token_id, password, here.clock)
         for each in (wrong, without):
-            with pytest.raises(Unreachable, match="the login failed"):
+            with pytest.raises(Unreachable, match="SASL authentication failed"):
                 await enter(cluster, 0, each)
         async with await enter(cluster, 0, own_login(world)) as client:
             await client.ask("ExpireDelegationToken", hmac=bytes(made.hmac), expiry_time_period_ms=-1)
-        with pytest.raises(Unreachable, match="the login failed"):
+        with pytest.raises(Unreachable, match="SASL authentication failed"):
             await enter(cluster, 0, login)
 
 

@@ -147,7 +147,7 @@ async def test_a_log_directory_may_have_any_name(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("directories", "says"),
     [
-        ("/data/log,/data/typo", "/data/typo is no log directory of this broker; give some of /data/log"),
+        ("/data/log,/data/typo", "/data/typo is not a log directory of this broker; choose from /data/log"),
         ("*,/data/log", "* stands for all log directories; give it alone"),
     ],
 )

@@ -22,9 +22,7 @@ from zk.errors import NoAuth
 
 @pytest.mark.parametrize("path", ["/controller_epoch", "/config"])
 @on_cluster(KEEPS_ALL, brokers=1, delay_s=0.01)
-async def test_who_writes_to_the_znodes_while_a_broker_starts_makes_it_start_again(
-    cluster: Cluster, path: str
-) -> None:
+async def test_concurrent_metadata_write_restarts_startup(cluster: Cluster, path: str) -> None:
     """Or deletes what is always there."""
     await cluster.create("t", replicas=1)
     await cluster.produce("t", b"1")
@@ -42,7 +40,7 @@ async def test_who_writes_to_the_znodes_while_a_broker_starts_makes_it_start_aga
 
 
 @on_cluster(KEEPS_ALL, brokers=1, delay_s=0.01)
-async def test_older_znodes_that_are_put_back_while_a_broker_starts_cost_nothing(cluster: Cluster) -> None:
+async def test_backup_restored_during_startup_loses_nothing(cluster: Cluster) -> None:
     """Their server does not take a client that has seen later ones."""
     older = cluster.world.host("zk").disk.after_kill()
     await cluster.create("t", replicas=1)
@@ -59,7 +57,7 @@ async def test_older_znodes_that_are_put_back_while_a_broker_starts_cost_nothing
 
 
 @on_cluster(KEEPS_ALL, brokers=1)
-async def test_a_broker_waits_for_its_metadata_and_says_so_seldom(
+async def test_broker_waits_for_the_store_and_warns_rarely(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     await cluster.create("t", replicas=1)
@@ -70,7 +68,7 @@ async def test_a_broker_waits_for_its_metadata_and_says_so_seldom(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.start, 0)
         await trio.sleep(1000)
-        told = [text for text in caplog.messages if "waiting for ZooKeeper at zk:2181" in text]
+        told = [text for text in caplog.messages if "(ZooKeeper or controller quorum) at zk:2181" in text]
         assert len(told) == 4
         assert "(zk:2181: Connection refused)" in told[0]
         await cluster.start_store()
@@ -79,7 +77,7 @@ async def test_a_broker_waits_for_its_metadata_and_says_so_seldom(
 
 @pytest.mark.parametrize("path", ["/controller_epoch", "/brokers/ids"])
 @on_cluster(brokers=1, delay_s=0.05)
-async def test_a_start_without_the_right_to_write_ends(cluster: Cluster, path: str) -> None:
+async def test_startup_fails_without_write_permission(cluster: Cluster, path: str) -> None:
     """A Kafka with zookeeper.set.acl has left such znodes."""
     await cluster.stop(0)
     async with by_hand(cluster) as store:
@@ -91,7 +89,7 @@ async def test_a_start_without_the_right_to_write_ends(cluster: Cluster, path: s
 
 
 @on_cluster(brokers=1)
-async def test_a_start_that_waits_can_be_stopped(cluster: Cluster) -> None:
+async def test_waiting_startup_can_be_stopped(cluster: Cluster) -> None:
     """Nothing says whose session it is that the registration belongs to."""
     cluster.kill(0)
     host = cluster.host(0)
@@ -107,16 +105,16 @@ async def test_a_start_that_waits_can_be_stopped(cluster: Cluster) -> None:
     await cluster.start(0)
 
 
-def test_a_start_tells_what_it_lacks_at_zookeeper() -> None:
+def test_startup_reports_why_the_store_rejects_it() -> None:
     assert "security-migration.sh --zookeeper.acl=unsecure" in str(failed(NoAuth("/brokers/ids")))
     full = failed(ApiError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
     assert (str(full), full.exit_code) == ("the disk is full", ExitCode.IOERR)
 
 
-def test_a_start_names_the_file_that_it_cannot_read() -> None:
+def test_startup_names_the_unreadable_file() -> None:
     """Of a store that was put back by another user, one may be his."""
     with (
-        pytest.raises(StartError, match="/zk/log: the store cannot be opened: Permission denied"),
+        pytest.raises(StartError, match="/zk/log: cannot open the metadata store: Permission denied"),
         opening("/zk"),
     ):
         raise PermissionError(errno.EACCES, "Permission denied", "/zk/log")

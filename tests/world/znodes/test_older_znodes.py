@@ -49,7 +49,7 @@ async def write_as_new_producer(host: Host, network_name: str, value: bytes) -> 
 
 
 @in_world()
-async def test_new_producers_are_not_taken_for_those_of_then(world: MemoryWorld) -> None:
+async def test_producer_ids_are_not_reused_after_recovery(world: MemoryWorld) -> None:
     host, client_host = world.host("a"), world.host("client")
     async with serving(host) as client:
         await create(client, "t")
@@ -75,7 +75,7 @@ async def describe(client: Client) -> dict[str, int]:
 
 @pytest.mark.parametrize("is_lost", [True, False])
 @in_world()
-async def test_topics_come_back_with_their_partitions_and_settings(world: MemoryWorld, is_lost: bool) -> None:
+async def test_topics_are_recovered_with_partitions_and_configs(world: MemoryWorld, is_lost: bool) -> None:
     host = world.host("a")
     async with serving(host) as client:
         # A copy of the znodes is made, and then topics and settings change.
@@ -120,7 +120,7 @@ async def test_topics_come_back_with_their_partitions_and_settings(world: Memory
 
 
 @in_world()
-async def test_a_new_cluster_beside_old_logs_deletes_none(world: MemoryWorld) -> None:
+async def test_new_cluster_keeps_old_logs(world: MemoryWorld) -> None:
     host = world.host("a")
     async with serving(host) as client:
         await create(client, "t")
@@ -138,7 +138,7 @@ async def test_a_new_cluster_beside_old_logs_deletes_none(world: MemoryWorld) ->
 
 @pytest.mark.parametrize("is_lost", [True, False])
 @in_world()
-async def test_znodes_of_before_an_earlier_loss_are_older_ones(world: MemoryWorld, is_lost: bool) -> None:
+async def test_metadata_from_before_an_earlier_loss_is_outdated(world: MemoryWorld, is_lost: bool) -> None:
     """They have seen more transactions than those that took their place."""
     host = world.host("a")
 
@@ -166,7 +166,7 @@ async def test_znodes_of_before_an_earlier_loss_are_older_ones(world: MemoryWorl
 
 @pytest.mark.parametrize("power_cut", [False, True])
 @in_world()
-async def test_a_copy_of_some_seconds_ago_is_an_older_one(world: MemoryWorld, power_cut: bool) -> None:
+async def test_backup_from_seconds_ago_is_outdated(world: MemoryWorld, power_cut: bool) -> None:
     settings = {"log.flush.interval.messages": "1"}
     host = world.host("a")
     async with serving(host, **settings) as client:
@@ -187,7 +187,7 @@ async def test_a_copy_of_some_seconds_ago_is_an_older_one(world: MemoryWorld, po
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_cluster_tells_znodes_of_before_an_earlier_loss_from_those_of_now(cluster: Cluster) -> None:
+async def test_cluster_detects_metadata_from_before_an_earlier_loss(cluster: Cluster) -> None:
     for number in range(3):
         await cluster.create(f"t{number}")
         await trio.sleep(100)  # the copies beside the logs are written
@@ -216,9 +216,7 @@ def host_epoch(answer: Any) -> int:
 @pytest.mark.parametrize("is_lost", [True, False])
 @pytest.mark.parametrize("stops", [True, False])
 @on_cluster(KEEPS_ALL)
-async def test_the_replica_that_has_most_leads_whoever_comes_first(
-    cluster: Cluster, is_lost: bool, stops: bool
-) -> None:
+async def test_longest_log_leads_in_any_startup_order(cluster: Cluster, is_lost: bool, stops: bool) -> None:
     """Broker 0 was in the ISR when the copy was made, and lacks records since."""
     await cluster.create("t")
     await cluster.produce("t", b"old")
@@ -252,7 +250,7 @@ async def test_the_replica_that_has_most_leads_whoever_comes_first(
 
 
 @on_cluster(KEEPS_ALL)
-async def test_who_deletes_a_topic_that_waits_for_a_log_costs_it_nothing(cluster: Cluster) -> None:
+async def test_deleting_a_topic_that_waits_for_a_report(cluster: Cluster) -> None:
     """The znodes are lost, and broker 0 is to be heard yet. The controller writes the topic anew, and who was heard."""
     await cluster.create("t")
     await cluster.produce("t", b"1")
@@ -274,7 +272,7 @@ async def test_who_deletes_a_topic_that_waits_for_a_log_costs_it_nothing(cluster
 
 
 @on_cluster(KEEPS_ALL)
-async def test_older_znodes_under_running_brokers_cost_nothing(cluster: Cluster) -> None:
+async def test_backup_restored_under_running_brokers_loses_nothing(cluster: Cluster) -> None:
     await cluster.create("before")
     await trio.sleep(100)
     # Topics, records and leaders change after a copy of the znodes is made.
@@ -306,7 +304,7 @@ async def test_older_znodes_under_running_brokers_cost_nothing(cluster: Cluster)
 
 @pytest.mark.parametrize("is_lost", [True, False], ids=["lost", "older copy"])
 @on_cluster(KEEPS_ALL)
-async def test_running_brokers_come_back_to_znodes_that_know_less(cluster: Cluster, is_lost: bool) -> None:
+async def test_running_brokers_reconnect_to_an_outdated_store(cluster: Cluster, is_lost: bool) -> None:
     """Nobody restarts them, and nobody else writes to the znodes."""
     await cluster.create("before")
     older = MemoryDisk() if is_lost else cluster.world.host("zk").disk.after_kill()
@@ -323,7 +321,7 @@ async def test_running_brokers_come_back_to_znodes_that_know_less(cluster: Clust
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_log_that_has_spoken_takes_nothing_before_the_next_order(
+async def test_reported_log_accepts_no_writes_before_the_next_controller_request(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another one that was as long may be chosen. Seed 4086 of the simulation found it."""
@@ -349,7 +347,7 @@ async def test_a_log_that_has_spoken_takes_nothing_before_the_next_order(
 
 
 @on_cluster(KEEPS_ALL)
-async def test_lost_znodes_have_no_controller_before_they_are_restored(
+async def test_no_controller_is_elected_before_recovery(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A topic that it makes would count as one that was deleted since."""
@@ -359,12 +357,14 @@ async def test_lost_znodes_have_no_controller_before_they_are_restored(
     cluster.kill_store(MemoryDisk())
     await cluster.start_store()
     await trio.sleep(60)
-    steps = [each for each in caplog.messages if "is put in" in each or "Became the controller" in each]
-    assert "is put in" in steps[0], steps
+    steps = [
+        each for each in caplog.messages if "Recovering metadata" in each or "Became the controller" in each
+    ]
+    assert "Recovering metadata" in steps[0], steps
 
 
 @on_cluster(KEEPS_ALL)
-async def test_znodes_that_count_anew_are_taken_by_brokers_that_run(
+async def test_running_brokers_accept_a_store_with_lower_zxids(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Registrations are numbered by transactions: each has a smaller number now than the one before."""
@@ -384,7 +384,7 @@ async def test_znodes_that_count_anew_are_taken_by_brokers_that_run(
     await cluster.start_store()
     await trio.sleep(30)
     await cluster.until_in_sync("t")
-    assert "it registers again" not in caplog.text
+    assert "Registering again" not in caplog.text
     async with by_hand(cluster) as store:
         with trio.fail_after(300):
             while cluster.controller != controller:
@@ -400,7 +400,7 @@ async def test_znodes_that_count_anew_are_taken_by_brokers_that_run(
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_copy_that_knows_the_sessions_of_running_brokers_is_told_what_it_lacks(
+async def test_backup_with_live_sessions_is_recovered(
     cluster: Cluster,
 ) -> None:
     await trio.sleep(100)
@@ -425,7 +425,7 @@ async def test_a_copy_that_knows_the_sessions_of_running_brokers_is_told_what_it
 
 @pytest.mark.parametrize("first", [0, 1])
 @on_cluster(KEEPS_ALL)
-async def test_a_machine_with_a_broker_and_the_znodes_is_put_back_as_a_whole(
+async def test_machine_with_broker_and_metadata_is_restored_from_a_backup(
     cluster: Cluster, first: int
 ) -> None:
     """Broker 0 has an older log then that goes well with the znodes, and knows nothing of a loss."""
@@ -456,7 +456,7 @@ async def test_a_machine_with_a_broker_and_the_znodes_is_put_back_as_a_whole(
 
 
 @in_world()
-async def test_a_directory_of_another_cluster_says_nothing_of_these_znodes(
+async def test_directory_of_another_cluster_triggers_no_recovery(
     world: MemoryWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     host, other = world.host("a"), world.host("b")
@@ -481,7 +481,7 @@ async def test_a_directory_of_another_cluster_says_nothing_of_these_znodes(
 
 
 @on_cluster()
-async def test_sessions_of_the_copy_stand_for_nobody_however_long_they_last(cluster: Cluster) -> None:
+async def test_sessions_from_a_backup_do_not_count_as_live_brokers(cluster: Cluster) -> None:
     """The server of the znodes is away while a broker waits for their end."""
     topics = [f"t{number}" for number in range(4)]  # led by different brokers, and empty
     for each in topics:
@@ -514,7 +514,7 @@ async def test_sessions_of_the_copy_stand_for_nobody_however_long_they_last(clus
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 0, 1), (0, 2, 1)])
 @on_cluster(KEEPS_ALL)
-async def test_nobody_waits_for_the_logs_of_a_broker_that_has_lost_its_disk_as_well(
+async def test_recovery_does_not_wait_for_a_broker_with_an_empty_disk(
     cluster: Cluster, order: tuple[int, ...]
 ) -> None:
     """Broker 2 has, and alone had one of the topics."""
@@ -547,7 +547,7 @@ async def test_nobody_waits_for_the_logs_of_a_broker_that_has_lost_its_disk_as_w
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_broker_that_saw_only_the_first_moments_of_a_topic_waits_for_the_others(
+async def test_broker_that_barely_saw_a_topic_waits_for_other_reports(
     cluster: Cluster,
 ) -> None:
     """What broker 0 has noted of the cluster lacks the topic, so it knows neither the other replicas nor the settings."""

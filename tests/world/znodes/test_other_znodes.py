@@ -19,8 +19,8 @@ from pykbroker.testing.disk import MemoryDisk
 from tests.world.cluster import KEEPS_ALL, Cluster
 from tests.world.in_memory import on_cluster
 
-AT_ENSEMBLE = "had them at zk:2181; give that"
-IN_BROKER = "had them in the broker itself; leave that out"
+AT_ENSEMBLE = "was last at zk:2181; use that address"
+IN_BROKER = "was last in the broker itself; remove the setting"
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ IN_BROKER = "had them in the broker itself; leave that out"
         (ZnodesCopy(Count(1, "transactions")), "b:2181", True),
     ],
 )
-def test_which_place_is_another_one(copy: ZnodesCopy, now: str, expected: bool) -> None:
+def test_which_addresses_name_a_different_store(copy: ZnodesCopy, now: str, expected: bool) -> None:
     assert is_elsewhere(copy, now) is expected
 
 
@@ -73,7 +73,7 @@ async def znodes_elsewhere(cluster: Cluster, disk: MemoryDisk | None = None) -> 
 
 
 @on_cluster(KEEPS_ALL)
-async def test_a_broker_does_not_begin_a_second_life_of_its_cluster(cluster: Cluster) -> None:
+async def test_broker_does_not_fork_its_cluster_in_another_store(cluster: Cluster) -> None:
     await cluster.create("t")
     await cluster.produce("t", b"1")
     await cluster.stop(2)
@@ -90,7 +90,7 @@ async def test_a_broker_does_not_begin_a_second_life_of_its_cluster(cluster: Clu
 
 
 @on_cluster(KEEPS_ALL)
-async def test_whoever_means_the_new_place_says_so_at_one_broker(cluster: Cluster) -> None:
+async def test_recover_on_one_broker_adopts_the_new_store(cluster: Cluster) -> None:
     await cluster.create("t")
     await cluster.produce("t", b"1")
     for each in range(3):
@@ -107,7 +107,7 @@ async def test_whoever_means_the_new_place_says_so_at_one_broker(cluster: Cluste
 
 
 @on_cluster(KEEPS_ALL, brokers=1)
-async def test_whoever_means_the_new_place_says_so(cluster: Cluster) -> None:
+async def test_recover_adopts_the_new_store(cluster: Cluster) -> None:
     await cluster.create("t", replicas=1)
     await cluster.produce("t", b"1")
     await cluster.stop(0)
@@ -121,9 +121,7 @@ async def test_whoever_means_the_new_place_says_so(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize(("is_alone", "fix"), [(False, AT_ENSEMBLE), (True, IN_BROKER)])
 @on_cluster(KEEPS_ALL, brokers=1)
-async def test_older_znodes_that_were_left_behind_take_no_topic_away(
-    cluster: Cluster, is_alone: bool, fix: str
-) -> None:
+async def test_abandoned_store_deletes_no_topic(cluster: Cluster, is_alone: bool, fix: str) -> None:
     """The broker had its znodes at the ensemble once, and in itself. One start goes back to the former place."""
     latest, former = (KEEPS_ALL, cluster.settings) if is_alone else (cluster.settings, KEEPS_ALL)
     world = cluster.host(0).world
@@ -150,7 +148,7 @@ async def test_older_znodes_that_were_left_behind_take_no_topic_away(
 
 @pytest.mark.parametrize("was_killed", [True, False])
 @on_cluster(KEEPS_ALL, brokers=1)
-async def test_a_copy_of_the_znodes_moves_them_both_ways(cluster: Cluster, was_killed: bool) -> None:
+async def test_copied_metadata_moves_in_both_directions(cluster: Cluster, was_killed: bool) -> None:
     """As docs/zookeeper.md says. Only where the way back is forgotten does the broker not start.
 
     The files of a broker that was killed have its session.
@@ -181,7 +179,7 @@ async def test_a_copy_of_the_znodes_moves_them_both_ways(cluster: Cluster, was_k
 
 
 @on_cluster(KEEPS_ALL, brokers=1)
-async def test_znodes_that_were_made_anew_several_times_are_told_apart(cluster: Cluster) -> None:
+async def test_repeatedly_rebuilt_stores_are_distinguished(cluster: Cluster) -> None:
     """The broker is killed before it has noted anything of those at the ensemble."""
     shared = cluster.settings
     for settings in (KEEPS_ALL, shared, KEEPS_ALL):
@@ -195,7 +193,7 @@ async def test_znodes_that_were_made_anew_several_times_are_told_apart(cluster: 
 
 
 @on_cluster(KEEPS_ALL)
-async def test_one_broker_does_not_go_back_to_the_ensemble_of_before_a_move(cluster: Cluster) -> None:
+async def test_broker_rejects_its_previous_ensemble_after_a_move(cluster: Cluster) -> None:
     """All others are at the new one, and would not know what it acknowledges."""
     await cluster.create("t")
     await trio.sleep(100)  # the copies beside the logs are written

@@ -20,7 +20,7 @@ from zk.errors import SessionExpired
 
 
 @in_world()
-async def test_what_servers_knew_before_they_took_a_broker_again_is_no_loss(
+async def test_stale_zxid_query_is_not_a_loss(
     world: MemoryWorld, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The broker asks, since one of them hung up. Before the answer is there it has seen more, and is cut off again."""
@@ -48,14 +48,14 @@ async def test_what_servers_knew_before_they_took_a_broker_again_is_no_loss(
         await has_answered.wait()
         await trio.sleep(0.1)
         cluster.heal()
-        assert "the connection to ZooKeeper is lost" in caplog.text
-        assert "begins anew" not in caplog.text
+        assert "Lost the connection to the metadata store" in caplog.text
+        assert "starting a new session" not in caplog.text
         nursery.cancel_scope.cancel()
 
 
 @pytest.mark.parametrize(("given", "wrong"), [("zk:2181", "zk:2181/typo"), ("zk:2181/kafka", "zk:2181")])
 @in_world()
-async def test_a_wrong_path_in_zookeeper_is_no_loss(world: MemoryWorld, given: str, wrong: str) -> None:
+async def test_wrong_chroot_is_not_a_loss(world: MemoryWorld, given: str, wrong: str) -> None:
     """What the broker would restore there would count as the latest when it comes back."""
     async with trio.open_nursery() as nursery:
         cluster = Cluster(world, nursery, **{"zookeeper.connect": given})
@@ -63,13 +63,13 @@ async def test_a_wrong_path_in_zookeeper_is_no_loss(world: MemoryWorld, given: s
         await cluster.start(0)
         await cluster.stop(0)
         failure = await refused_start(cluster, wrong)
-        assert failure.group_contains(StartError, match=f"whose znodes are at {given}; give that")
+        assert failure.group_contains(StartError, match=f"whose metadata is at {given}; use that address")
         await cluster.start(0)
         nursery.cancel_scope.cancel()
 
 
 @on_cluster(brokers=1)
-async def test_znodes_that_another_broker_has_just_brought_back_are_at_no_wrong_path(
+async def test_concurrent_recovery_is_not_a_wrong_chroot(
     cluster: Cluster,
 ) -> None:
     broker = cluster.brokers[0]
@@ -78,7 +78,7 @@ async def test_znodes_that_another_broker_has_just_brought_back_are_at_no_wrong_
 
 
 @in_world()
-async def test_a_start_tells_that_zookeeper_went_while_it_looked(
+async def test_startup_reports_a_store_that_fails_during_the_chroot_check(
     world: MemoryWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whether the path is wrong is not known then, and nothing is restored."""

@@ -56,7 +56,7 @@ async def test_volume_of_another_cluster_is_rejected(
     nodes.host(2).kill(MemoryDisk.holding(foreign))
     async with trio.open_nursery() as nursery:
         if keeps_logs:
-            nursery.start_soon(start_failing, nodes, 2, "belong to the cluster")
+            nursery.start_soon(start_failing, nodes, 2, "log directories belong to cluster")
         await nodes.start(*((0, 1) if keeps_logs else IDS))
     assert nodes.brokers[0].metadata.image.topics.keys() == {"orders"}
     assert await nodes.values("orders") == [b"a"]
