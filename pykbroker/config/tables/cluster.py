@@ -91,7 +91,7 @@ eligible.leader.replicas.enable | boolean false |  | read-only | ignored:kraft
     Enables eligible leader replicas (KIP-966). pykbroker tracks them for each topic that sets `min.insync.replicas`.
 inter.broker.protocol.version | string 3.9-IV0 |  | read-only | ignored:format
     The version of the inter-broker protocol in Kafka's ZooKeeper mode.
-controlled.shutdown.enable | boolean true |  | read-only | ignored:unsupported
+controlled.shutdown.enable | boolean true |  | read-only | used
     Whether a broker that is stopping first moves its partition leaderships to other brokers.
 controlled.shutdown.max.retries | int 3 |  | read-only | ignored:fixed
     How often a failed controlled shutdown is retried. pykbroker makes one attempt of at most 10 seconds.

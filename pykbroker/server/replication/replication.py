@@ -261,6 +261,8 @@ class Replication:
         self.fetchers.stop()
         if registered is None or len(broker.metadata.image.brokers) < 2:
             return
+        if not broker.config.boolean("controlled.shutdown.enable"):
+            return
         with trio.move_on_after(CONTROLLED_SHUTDOWN_TIMEOUT_S):
             if broker.controller.active:
                 await broker.controller.broker_leaves(broker.id, registered.epoch)

@@ -74,3 +74,15 @@ async def test_a_broker_that_leaves_hears_of_what_another_replica_could_still_le
         0: (ErrorCode.NONE, ["shared"]),
         1: (ErrorCode.NONE, ["shared"]),
     }
+
+
+@on_cluster(settings={"controlled.shutdown.enable": "false"})
+async def test_disabled_controlled_shutdown_moves_leadership_only_after_the_stop(cluster: Cluster) -> None:
+    leaving, other = cluster.others(cluster.controller)
+    await create_on(cluster, "t", leaving, other)
+    replication = cluster.brokers[leaving].replication
+    assert replication is not None
+    await replication.leave()
+    assert cluster.partition("t", known_by=cluster.controller).leader == leaving
+    await cluster.stop(leaving)
+    await cluster.until(lambda: cluster.partition("t").leader == other)
