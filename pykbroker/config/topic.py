@@ -91,7 +91,23 @@ def resolve(broker: BrokerConfig, overrides: Mapping[str, str]) -> TopicSettings
         values[field] = tuple(value) if isinstance(value, list) else value
     if "internal.segment.bytes" in overrides:
         values["segment_bytes"] = topic_value(broker, overrides, "internal.segment.bytes")
-    return TopicSettings(**values)
+    return TopicSettings(**values | _legacy_timestamp_limits(broker, overrides))
+
+
+def _legacy_timestamp_limits(broker: BrokerConfig, overrides: Mapping[str, str]) -> dict[str, Value]:
+    """Apply message.timestamp.difference.max.ms, which Kafka 4 removed, to each direction without a limit of its own."""
+
+    def is_set(name: str) -> bool:
+        return name in overrides or broker.is_set(SYNONYMS[name])
+
+    legacy, known = "message.timestamp.difference.max.ms", broker.behavior.topic_settings
+    if not is_set(legacy) or (known is not None and legacy not in known):
+        return {}
+    return {
+        name.replace(".", "_"): topic_value(broker, overrides, legacy)
+        for name in ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+        if not is_set(name)
+    }
 
 
 def describe_topic(

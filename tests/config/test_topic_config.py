@@ -139,3 +139,16 @@ def test_values_that_contradict_each_other_are_refused() -> None:
 def test_an_unknown_topic_setting_has_no_value() -> None:
     with pytest.raises(KeyError):
         topic_value(BROKER, {}, "num.partitions")
+
+
+def test_legacy_timestamp_limit_applies_to_each_direction_without_its_own_limit() -> None:
+    def limits(broker: dict[str, str], overrides: dict[str, str]) -> tuple[int, int]:
+        settings = resolve(BrokerConfig(broker), overrides)
+        return settings.message_timestamp_before_max_ms, settings.message_timestamp_after_max_ms
+
+    broker = {"log.message.timestamp.difference.max.ms": "5"}
+    assert limits(broker, {}) == (5, 5)
+    assert limits(broker, {"message.timestamp.difference.max.ms": "6"}) == (6, 6)
+    assert limits(broker, {"message.timestamp.after.max.ms": "7"}) == (5, 7)
+    assert limits(broker | {"pykbroker.emulate": "3.5"}, {}) == (5, 5)
+    assert limits(broker | {"pykbroker.emulate": "4.0"}, {}) == (2**63 - 1, 3_600_000)

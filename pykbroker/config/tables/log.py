@@ -66,8 +66,8 @@ log.message.timestamp.before.max.ms | long 9223372036854775807 | >=0 | cluster-w
     How far in the past a record's timestamp may be. Older records are rejected with INVALID_TIMESTAMP.
 log.message.timestamp.after.max.ms | long 3600000 | >=0 | cluster-wide | used
     How far in the future a record's timestamp may be. Later records are rejected with INVALID_TIMESTAMP.
-log.message.timestamp.difference.max.ms | long 9223372036854775807 | >=0 | cluster-wide | ignored:format
-    The former limit for timestamps in both the past and the future.
+log.message.timestamp.difference.max.ms | long 9223372036854775807 | >=0 | cluster-wide | used
+    The limit for timestamps in both the past and the future. The newer `before` and `after` settings override it.
 log.message.format.version | string 3.0-IV1 |  | read-only | ignored:format
     The record format on disk. pykbroker always writes version 2.
 log.message.downconversion.enable | boolean true |  | cluster-wide | used
