@@ -20,6 +20,7 @@ from pykbroker.text.words import list_of
 
 VOTERS = "controller.quorum.voters"
 SERVERS = "controller.quorum.bootstrap.servers"
+ZOOKEEPER_TLS = "zookeeper.ssl.client.enable"
 INITIAL_CONTROLLERS_FILE = "pykbroker.initial-controllers"
 """The file in a log directory where `kafka-storage format` stores `--initial-controllers`."""
 MAX_DEFAULT_REPLICAS = 3
@@ -90,7 +91,7 @@ def place_of(
     is_broker = not roles or "broker" in roles
     outgoing = _outgoing_listener(config, listeners)
     if own is None:
-        return QuorumPlan(voters, None, (), outgoing, is_broker, _client_settings(config, voters))
+        return QuorumPlan(voters, None, (), outgoing, is_broker, _client_settings(config, voters, outgoing))
     is_local_only = len(voters) == 1 and is_broker and own.host in LOOPBACK and not in_a_container
     if is_local_only:
         if not listeners:
@@ -99,7 +100,7 @@ def place_of(
             each._replace(host=own.host) if _is_wildcard(each.host) else each for each in listeners
         )
     listeners = listeners or (ListenerAddress(outgoing[0], "", own.port, outgoing[1]),)
-    settings = _client_settings(config, voters) if len(voters) > 1 else {}
+    settings = _client_settings(config, voters, outgoing) if len(voters) > 1 else {}
     if is_broker and not is_local_only:
         for name in ("offsets.topic.replication.factor", "transaction.state.log.replication.factor"):
             if not config.is_set(name):
@@ -203,10 +204,25 @@ def _outgoing_listener(config: BrokerConfig, listeners: Sequence[ListenerAddress
     return name, controller_protocol(config, name)
 
 
-def _client_settings(config: BrokerConfig, voters: Sequence[Voter]) -> dict[str, str]:
-    """Return the settings with which a broker keeps its metadata on the voters."""
+def _client_settings(
+    config: BrokerConfig, voters: Sequence[Voter], outgoing: tuple[str, str]
+) -> dict[str, str]:
+    """Return the settings with which a broker keeps its metadata on the voters.
+
+    The controller listener secures that connection, so the ZooKeeper client must not add TLS of its own.
+    """
+    settings = {"zookeeper.connect": ",".join(map(str, voters))}
+    if config.boolean(ZOOKEEPER_TLS):
+        listener, protocol = outgoing
+        if not protocol.endswith("SSL"):
+            fix = (
+                f"the controller listener's protocol decides how nodes reach the quorum, and {listener} is {protocol};"
+                f" remove this setting, or map {listener} to SSL or SASL_SSL in listener.security.protocol.map"
+            )
+            raise ConfigError(ZOOKEEPER_TLS, "true", fix)
+        settings[ZOOKEEPER_TLS] = "false"
     timeout_ms = config.integer("zookeeper.session.timeout.ms")
     if not config.is_set("zookeeper.session.timeout.ms"):
         limit_ms = config.integer("broker.session.timeout.ms")
         timeout_ms = max(limit_ms - ELECTION_MS, limit_ms // 2)
-    return {"zookeeper.connect": ",".join(map(str, voters)), "zookeeper.session.timeout.ms": str(timeout_ms)}
+    return settings | {"zookeeper.session.timeout.ms": str(timeout_ms)}

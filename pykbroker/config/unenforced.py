@@ -89,6 +89,12 @@ def _global_reason(name: str, config: BrokerConfig, protocols: Mapping[str, str]
             if has_own
             else f"SASL_SSL listeners and the metrics port use only {LISTENER_PREFIX}LISTENER.{name}"
         )
+    if (
+        name == "zookeeper.ssl.client.enable"
+        and config.boolean(name)
+        and not config.text("zookeeper.connect")
+    ):
+        return "zookeeper.connect is not set, and a controller listener uses its own security protocol"
     if name.startswith("zookeeper.ssl.") and name.endswith(".location"):
         return (
             None if config.boolean("zookeeper.ssl.client.enable") else "zookeeper.ssl.client.enable is false"

@@ -244,3 +244,15 @@ def test_zookeeper_listen_in_a_secured_broker_gets_a_warning() -> None:
 
 def test_ssl_client_auth_for_the_controller_listener_is_not_reported_as_unused() -> None:
     assert not settings(0, **SSL_CONTROLLER, **{"ssl.client.auth": "required"}).notes.warnings
+
+
+@pytest.mark.parametrize("protocol", ["PLAINTEXT", "SASL_PLAINTEXT"])
+@pytest.mark.parametrize(("node", "roles"), [(0, "broker,controller"), (0, "controller"), (7, "broker")])
+def test_zookeeper_tls_is_rejected_if_the_controller_listener_has_no_tls(
+    node: int, roles: str, protocol: str
+) -> None:
+    more = {"zookeeper.ssl.client.enable": "true", "listener.security.protocol.map": f"CONTROLLER:{protocol}"}
+    with pytest.raises(
+        ConfigError, match=f"controller listener's protocol decides .* CONTROLLER is {protocol};"
+    ):
+        plan(node, roles, **more)

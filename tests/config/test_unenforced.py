@@ -36,6 +36,7 @@ ZOOKEEPER = "zookeeper.connect=zk:2181"
         ("ssl.keystore.location=a", "listeners=SASL_PLAINTEXT://:1", "no listener uses SSL"),
         ("ssl.client.auth=required", "pykbroker.metrics.listen=SSL://:1", "the metrics port"),
         ("zookeeper.ssl.truststore.location=a", ZOOKEEPER, "zookeeper.ssl.client.enable is false"),
+        ("zookeeper.ssl.client.enable=true", MIXED, "zookeeper.connect is not set"),
         ("control.plane.listener.name=SSL", MIXED, "listener PLAINTEXT (PLAINTEXT)"),
     ],
 )

@@ -283,3 +283,12 @@ async def test_running_cluster_moves_to_a_secured_listener_in_three_rolling_rest
             await nodes.until_in_sync("t")
     assert len(await nodes.values("t")) >= 9
     assert not await gets_a_reply(nodes, {}, 0, b"srvr")
+
+
+@with_nodes(start=())
+async def test_leftover_zookeeper_tls_does_not_add_a_second_tls_layer(nodes: VotingCluster) -> None:
+    nodes.overrides |= MUTUAL_TLS | {"zookeeper.ssl.client.enable": "true"}
+    nodes.node_overrides[3] = {"process.roles": "broker", "listeners": "PLAINTEXT://b3:9092"}
+    with trio.fail_after(60):
+        await nodes.start(0, 1, 2, 3)
+    await nodes.until(lambda: len(nodes.brokers[3].metadata.image.brokers) == 4)
