@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 MOUNTED_FILES = "/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"
 """The files that Apache's and Bitnami's images read by default. With Bitnami's, KAFKA_* variables are ignored."""
 _JVM_SUFFIXES = ("_OPTS", "_OPTIONS", "EXTRA_ARGS")
-_SECURITY_WORDS = ("ssl.", "sasl.", "listener.name")
+_SECURITY_WORDS = ("ssl.", "sasl.", "listener.name", "password.encoder.")
 _ALIASES = (("broker.id", "node.id"), ("log.dirs", "log.dir"))
 
 

@@ -99,6 +99,8 @@ def _global_reason(name: str, config: BrokerConfig, protocols: Mapping[str, str]
         return (
             None if config.boolean("zookeeper.ssl.client.enable") else "zookeeper.ssl.client.enable is false"
         )
+    if name == "password.encoder.secret":
+        return "passwords that are set dynamically are stored unencrypted in the metadata, as in KRaft"
     if name == "control.plane.listener.name":
         listener, protocol = between_brokers(config)
         return f"controller requests use the inter-broker listener {listener} ({protocol})"

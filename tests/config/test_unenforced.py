@@ -37,6 +37,7 @@ ZOOKEEPER = "zookeeper.connect=zk:2181"
         ("ssl.client.auth=required", "pykbroker.metrics.listen=SSL://:1", "the metrics port"),
         ("zookeeper.ssl.truststore.location=a", ZOOKEEPER, "zookeeper.ssl.client.enable is false"),
         ("zookeeper.ssl.client.enable=true", MIXED, "zookeeper.connect is not set"),
+        ("password.encoder.secret=hunter2", "num.partitions=1", "stored unencrypted"),
         ("control.plane.listener.name=SSL", MIXED, "listener PLAINTEXT (PLAINTEXT)"),
     ],
 )
