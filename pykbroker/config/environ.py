@@ -49,8 +49,6 @@ SKIPPED = {
     "KAFKA_DAEMON_USER",
     "KAFKA_DAEMON_GROUP",
     "KAFKA_CLIENT_LISTENER_NAME",
-    "KAFKA_CONTROLLER_USER",
-    "KAFKA_CONTROLLER_PASSWORD",
 }
 """KAFKA_* variables that are not settings."""
 
@@ -69,17 +67,24 @@ _PREFIXES = ("KAFKA_CFG_", "KAFKA_")
 
 
 def server_properties(
-    environ: Mapping[str, str], files: FileView = HOST_FILES
+    environ: Mapping[str, str],
+    files: FileView = HOST_FILES,
+    from_file: Mapping[str, str] = {},
+    from_sets: Mapping[str, str] = {},
 ) -> tuple[list[Line], list[str]]:
-    """Return the lines of the server.properties and the names of the skipped variables, or raise StartError."""
+    """Return the lines of the server.properties and the names of the skipped variables, or raise StartError.
+
+    `from_file` and `from_sets` are the settings of --config and --set, on which the meaning of some variables depends.
+    """
     variables, sources = _read_file_variables(environ, files)
     image_variables.reject_commands(variables)
     direct, skipped = _direct_settings(variables)
+    configured = {**from_file, **{line.name: line.text for line in direct}, **from_sets}
     secrets = key_store_variables.of_secrets(variables, files)
     lines = [
         *image_variables.derived_settings(variables),
         *key_store_variables.of_bitnami(variables, files),
-        *login_variables.lines_of(variables, files),
+        *login_variables.lines_of(variables, configured, files),
         *(direct + secrets if key_store_variables.come_last(variables) else secrets + direct),
     ]
     return [line._replace(variable=sources.get(line.variable, line.variable)) for line in lines], skipped

@@ -89,8 +89,11 @@ def load(
             if dropped := sorted(name for name in environ if name.startswith("KAFKA_") and name not in kept):
                 warnings.append(f"Ignoring {', '.join(dropped)}, as Bitnami's image does when {file} exists")
             environ = kept
-    fallbacks, from_environ, skipped = environ_layers(environ or {}, files)
-    layers = [fallbacks, file_layer(file, files), from_environ, sets_layer(sets), options_layer(options)]
+    from_file, from_sets = file_layer(file, files), sets_layer(sets)
+    fallbacks, from_environ, skipped = environ_layers(
+        environ or {}, files, from_file.values, from_sets.values
+    )
+    layers = [fallbacks, from_file, from_environ, from_sets, options_layer(options)]
     merged = merge(layers)
     with told_from(merged.origins):
         values = merged.values
@@ -138,7 +141,10 @@ def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
 
 
 def environ_layers(
-    environ: Mapping[str, str], files: FileView = HOST_FILES
+    environ: Mapping[str, str],
+    files: FileView = HOST_FILES,
+    from_file: Mapping[str, str] = {},
+    from_sets: Mapping[str, str] = {},
 ) -> tuple[Layer, Layer, list[str]]:
     """Return the fallback settings, the settings that the environment sets, and the skipped KAFKA_* variables."""
     if not any(name.startswith("KAFKA_") for name in environ) and not has_jvm_properties(environ):
@@ -147,7 +153,7 @@ def environ_layers(
     from pykbroker.config.environ import server_properties
     from pykbroker.config.login_variables import JAAS_FILES
 
-    lines, skipped = server_properties(environ, files)
+    lines, skipped = server_properties(environ, files, from_file, from_sets)
     found = lines_layer(lines)
     fallbacks = []
     if any(name in BROKER for name in found.values):

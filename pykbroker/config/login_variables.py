@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.written_lines import Line, meant
@@ -17,6 +18,7 @@ from pykbroker.errors import ConfigError
 from pykbroker.text.words import list_of, unquoted
 
 JAAS = "sasl.jaas.config"
+CREATE_USERS = "pykbroker.create.users"
 MECHANISMS = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 JAAS_OPTION = "-Djava.security.auth.login.config"
 JAAS_FILE = r"-Djava\.security\.auth\.login\.config==?(\"[^\"]*\"|'[^']*'|\S+)"
@@ -42,6 +44,9 @@ USERS, PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
 INTER_BROKER_USER, INTER_BROKER_PASSWORD = "KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"
 LEGACY_NAMES = {USERS: "KAFKA_BROKER_USER", PASSWORDS: "KAFKA_BROKER_PASSWORD"}
 CONTROLLER_USER, CONTROLLER_PASSWORD = "KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"
+DEFAULT_CONTROLLER_USER = (
+    "controller_user"  # As in Bitnami's image. Its default password is deliberately not used.
+)
 TAKEN = {
     USERS,
     PASSWORDS,
@@ -54,9 +59,16 @@ TAKEN = {
 """The variables that this module reads, and that do not name a setting."""
 
 
-def lines_of(variables: Mapping[str, str], files: FileView = HOST_FILES) -> list[Line]:
-    """Return the SASL settings that the variables and JAAS files define, or raise ConfigError."""
-    settings = user_settings(variables) | controller_user_settings(variables)
+def lines_of(
+    variables: Mapping[str, str], configured: Mapping[str, str], files: FileView = HOST_FILES
+) -> list[Line]:
+    """Return the SASL settings that the variables and JAAS files define, or raise ConfigError.
+
+    `configured` holds the settings that are given directly, by any source.
+    """
+    settings = user_settings(variables)
+    derived = {name: value for name, (value, _) in settings.items()}
+    settings |= controller_user_settings(variables, {**configured, **derived})
     mounted = next(filter(files.is_file, MOUNTED_JAAS_FILES), None)
     options = {name: variables[name] for name in JAVA_OPTIONS if JAAS_OPTION in variables.get(name, "")}
     if not options and mounted is not None:
@@ -98,22 +110,50 @@ def jaas_file_settings(java_options: str, files: FileView) -> dict[str, tuple[st
     return settings
 
 
-def controller_user_settings(variables: Mapping[str, str]) -> dict[str, tuple[str, str]]:
-    """Return the settings that make Bitnami's controller user the only PLAIN user of the controller listeners."""
-    user, password = (unquoted(variables.get(name, "")) for name in (CONTROLLER_USER, CONTROLLER_PASSWORD))
-    if not user or not password:
-        return {}
-    from pykbroker.config.jaas import PLAIN_MODULE, quoted
+def controller_user_settings(
+    variables: Mapping[str, str], configured: Mapping[str, str]
+) -> dict[str, tuple[str, str]]:
+    """Return the settings with which nodes authenticate to the controller listeners as Bitnami's controller user.
 
-    jaas = f"{PLAIN_MODULE} required username={quoted(user)} password={quoted(password)} user_{user}={quoted(password)};"
-    names = variables.get("KAFKA_CFG_CONTROLLER_LISTENER_NAMES") or variables.get(
-        "KAFKA_CONTROLLER_LISTENER_NAMES"
-    )
+    With PLAIN, it is the only user of those listeners. With SCRAM, it is added to the initial users.
+    """
+    user, password = (unquoted(variables.get(name, "")) for name in (CONTROLLER_USER, CONTROLLER_PASSWORD))
+    if not password:
+        if user:
+            raise ConfigError(
+                CONTROLLER_USER, user, f"this user has no password; set {CONTROLLER_PASSWORD} too"
+            )
+        return {}
+    from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, quoted
+
+    user = user or DEFAULT_CONTROLLER_USER
+    credentials = f"username={quoted(user)} password={quoted(password)}"
+    mechanism = unquoted(configured.get("sasl.mechanism.controller.protocol", ""))
     settings = {}
-    for name in list_of(unquoted(names or "CONTROLLER").lower()):
-        settings[f"listener.name.{name}.plain.{JAAS}"] = jaas, CONTROLLER_USER
-        settings[f"listener.name.{name}.sasl.enabled.mechanisms"] = "PLAIN", CONTROLLER_USER
-    return settings
+    if mechanism.startswith("SCRAM-"):
+        jaas = f"{SCRAM_MODULE} required {credentials};"
+        settings[CREATE_USERS] = _with_controller_user(configured.get(CREATE_USERS, ""), user, password)
+    else:
+        mechanism, jaas = "PLAIN", f"{PLAIN_MODULE} required {credentials} user_{user}={quoted(password)};"
+    for name in list_of(configured.get("controller.listener.names", "").lower()) or ["controller"]:
+        settings[f"listener.name.{name}.{mechanism.lower()}.{JAAS}"] = jaas
+        settings[f"listener.name.{name}.sasl.enabled.mechanisms"] = mechanism
+    return {name: (value, CONTROLLER_USER) for name, value in settings.items()}
+
+
+def _with_controller_user(users: str, user: str, password: str) -> str:
+    """Add the controller user to the initial SCRAM users.
+
+    It comes first, because a voter stops accepting its initial users once as many have been stored, and a controller-only
+    node may know no others (server/security/controller_access.py).
+    """
+    from pykbroker.config.jaas import parse_options, quoted
+
+    with suppress(ValueError):  # The broker reports a malformed list when it creates the users.
+        if parse_options(users).get(user, password) != password:
+            fix = f"a SCRAM user has only one password, but this one is also defined with another than {CONTROLLER_PASSWORD}"
+            raise ConfigError(CONTROLLER_USER, user, f"{fix}; use the same password, or another name")
+    return f"{user}={quoted(password)} {users}".strip()
 
 
 def user_settings(variables: Mapping[str, str]) -> dict[str, tuple[str, str]]:
@@ -148,5 +188,5 @@ def user_settings(variables: Mapping[str, str]) -> dict[str, tuple[str, str]]:
             variable,
         ),
         "sasl.enabled.mechanisms": (MECHANISMS, variable),
-        "pykbroker.create.users": (created, variable),
+        CREATE_USERS: (created, variable),
     }

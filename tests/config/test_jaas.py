@@ -168,3 +168,38 @@ def test_bitnami_user_variables(tmp_path: Path) -> None:
 def test_each_user_needs_a_password() -> None:
     with pytest.raises(ConfigError, match="2 users, but KAFKA_CLIENT_PASSWORDS lists 1"):
         load(environ={"KAFKA_CLIENT_USERS": "alice,bob", "KAFKA_CLIENT_PASSWORDS": "planted"})
+
+
+CONTROLLER = {
+    "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:SASL_PLAINTEXT",
+    "KAFKA_CONTROLLER_USER": "node",
+    "KAFKA_CONTROLLER_PASSWORD": "n",
+}
+SCRAM_CONTROLLER = "sasl.mechanism.controller.protocol=SCRAM-SHA-512"
+
+
+def test_controller_user_without_a_password_names_both_variables() -> None:
+    with pytest.raises(ConfigError, match=r"KAFKA_CONTROLLER_USER=node: .* set KAFKA_CONTROLLER_PASSWORD"):
+        load(environ={"KAFKA_CONTROLLER_USER": "node"})
+
+
+def test_controller_user_defaults_to_plain_and_to_bitnamis_name() -> None:
+    config = load(environ=CONTROLLER | {"KAFKA_CONTROLLER_USER": ""}).config
+    [module] = parse_jaas(config.raw("listener.name.controller.plain.sasl.jaas.config") or "")
+    assert module.options == {"username": "controller_user", "password": "n", "user_controller_user": "n"}
+    assert config.text("pykbroker.create.users") is None
+
+
+def test_scram_controller_user_is_created_before_the_other_users(tmp_path: Path) -> None:
+    file = tmp_path / "server.properties"
+    file.write_text(f'{SCRAM_CONTROLLER}\npykbroker.create.users=alice="a"\n')
+    clients = {"KAFKA_CLIENT_USERS": "alice", "KAFKA_CLIENT_PASSWORDS": "a"}
+    for loaded in (load(str(file), CONTROLLER), load(environ=CONTROLLER | clients, sets=[SCRAM_CONTROLLER])):
+        assert loaded.config.text("pykbroker.create.users") == 'node="n" alice="a"'
+        assert loaded.config.raw("listener.name.controller.sasl.enabled.mechanisms") == "SCRAM-SHA-512"
+
+
+def test_scram_controller_user_cannot_have_two_passwords() -> None:
+    clients = {"KAFKA_CLIENT_USERS": "node", "KAFKA_CLIENT_PASSWORDS": "other"}
+    with pytest.raises(ConfigError, match="only one password"):
+        load(environ=CONTROLLER | clients, sets=[SCRAM_CONTROLLER])

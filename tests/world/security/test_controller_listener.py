@@ -11,6 +11,7 @@ import trustme
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.kraft_quorum import place_of
+from pykbroker.config.loading import environ_layers
 from pykbroker.core.security.acls import ALLOW, Entry, Filter, Pattern
 from pykbroker.core.security.operations import AclOperation, Kind
 from pykbroker.errors import ConfigError
@@ -292,3 +293,17 @@ async def test_leftover_zookeeper_tls_does_not_add_a_second_tls_layer(nodes: Vot
     with trio.fail_after(60):
         await nodes.start(0, 1, 2, 3)
     await nodes.until(lambda: len(nodes.brokers[3].metadata.image.brokers) == 4)
+
+
+@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+@with_nodes(start=())
+async def test_quorum_forms_with_bitnamis_controller_user(nodes: VotingCluster, mechanism: str) -> None:
+    environ = {
+        "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": mechanism,
+        "KAFKA_CONTROLLER_USER": "node",
+        "KAFKA_CONTROLLER_PASSWORD": "n",
+    }
+    nodes.overrides |= listener("SASL_PLAINTEXT") | environ_layers(environ)[1].values
+    await nodes.start(0, 1, 2)
+    assert await can_read(nodes, listener("SASL_PLAINTEXT") | sasl(mechanism))
+    assert not await can_read(nodes, listener("SASL_PLAINTEXT") | sasl(mechanism, password="wrong"))
