@@ -147,11 +147,13 @@ def _with_controller_user(users: str, user: str, password: str) -> str:
     It comes first, because a voter stops accepting its initial users once as many have been stored, and a controller-only
     node may know no others (server/security/controller_access.py).
     """
+    from hmac import compare_digest
+
     from pykbroker.config.jaas import parse_options, quoted
 
     with suppress(ValueError):  # The broker reports a malformed list when it creates the users.
-        if parse_options(users).get(user, password) != password:
-            fix = f"a SCRAM user has only one password, but this one is also defined with another than {CONTROLLER_PASSWORD}"
+        if not compare_digest(parse_options(users).get(user, password).encode(), password.encode()):
+            fix = f"a SCRAM user has only one password, but another definition differs from {CONTROLLER_PASSWORD}"
             raise ConfigError(CONTROLLER_USER, user, f"{fix}; use the same password, or another name")
     return f"{user}={quoted(password)} {users}".strip()
 

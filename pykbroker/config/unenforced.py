@@ -58,7 +58,7 @@ def _protocols(config: BrokerConfig) -> dict[str, str]:
     return protocols | {each.name.lower(): each.protocol for each in listeners_of(config)}
 
 
-def _listener_reason(name: str, protocols: Mapping[str, str], is_controller_only: bool) -> str | None:
+def _listener_reason(name: str, protocols: Mapping[str, str], has_no_broker: bool) -> str | None:
     setting = base_setting(name)
     if setting is None or setting.name not in (*_REQUESTS_TLS, *_REQUESTS_SASL, *_AUTHORIZATION):
         return None
@@ -69,7 +69,7 @@ def _listener_reason(name: str, protocols: Mapping[str, str], is_controller_only
     listener = scope.rpartition(".")[0] if is_sasl and scope not in protocols and "." in scope else scope
     if listener not in protocols:
         # Controllers often share a file with the brokers.
-        return None if is_controller_only else f"this node has no listener {listener}"
+        return None if has_no_broker else f"this node has no listener {listener}"
     protocol = protocols[listener]
     if is_sasl:
         return None if "SASL" in protocol else f"the listener is {protocol}, so it does not use SASL"

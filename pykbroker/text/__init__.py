@@ -7,7 +7,7 @@
 | JSON | `json_text.parse_json` |
 | a list, a boolean, the name of a setting | `words.parse_list`, `words.parse_bool`, `words.match_name` |
 | a time | `times.parse_time`, `times.epoch_to_ms` |
-| HOST:PORT, or a list of addresses | `addresses.parse_address`, `addresses.parse_addresses` |
+| HOST:PORT, or a list of addresses | `addresses.parse_host_port`, `addresses.parse_addresses` |
 | a path | `paths.parse_path` |
 
 Input that has only one possible meaning is accepted. Anything else raises a `ValueError` that lists the possible
