@@ -57,6 +57,11 @@ def test_redpanda_container_has_a_schema_registry() -> None:
         connection = HTTPConnection(redpanda.get_schema_registry_address().removeprefix("http://"))
         connection.request("GET", "/subjects")
         assert connection.getresponse().read().strip() == b"[]"
+        # The registry serves reads before it has created its topic. A write waits for the topic.
+        connection.request(
+            "PUT", "/config", '{"compatibility": "NONE"}', {"Content-Type": "application/json"}
+        )
+        assert connection.getresponse().status == 200
         connection.close()
         assert (
             "_schemas"
