@@ -69,6 +69,18 @@ print(json.dumps([os.environ["BROKERS"], third, get("SCHEMA_REGISTRY_URL", "/sub
     assert (servers.split(",")[2:], subjects) == ([third], [])
 
 
+def test_fixed_port_keeps_the_advertised_host() -> None:
+    port = free_port()
+    program = """
+import os
+from confluent_kafka.admin import AdminClient
+admin = AdminClient({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+print(*(f"{each.host}:{each.port}" for each in admin.list_topics().brokers.values()))
+"""
+    done = run(f"--port={port}", f"--set=advertised.listeners=PLAINTEXT://localhost:{port}", program=program)
+    assert done.stdout == f"localhost:{port}\n"
+
+
 def test_inter_broker_traffic_is_not_a_client() -> None:
     done = run("--brokers", "2", "--set", "pykbroker.create.topics=orders:1:2", program="")
     assert "no client sent a request" in done.stderr
