@@ -161,9 +161,9 @@ dist: $(VENV)/.test
 	build/alone/bin/pykbroker version
 	$(BIN)/python .ci/try_installed.py build/alone/bin/pykbroker
 
-# the frameworks that docs/testing.md speaks of have their own wishes for versions: an environment of their own
+# The frameworks in docs/testing.md and docs/asyncio.md pin their own dependencies, so they get a separate environment.
 examples: build/examples/.installed
-	build/examples/bin/python -m pytest -q tests/testing/test_guide.py tests/house/test_typed.py $(ARGS)
+	build/examples/bin/python -m pytest -q -p no:asyncio tests/testing/test_guide.py tests/house/test_typed.py $(ARGS)
 
 build/examples/.installed: pyproject.toml
 	@$(PYTHON) -m venv build/examples

@@ -1,4 +1,4 @@
-"""`pykbroker fault` as Click sees it. What it needs is imported when it runs."""
+"""`pykbroker fault`: the command-line options. The HTTP client is imported only when a command runs."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 class Control(Options):
     control: str = option(
-        "[HOST:]PORT", "Where that broker takes faults.", usual="9090", envvar="PYKBROKER_CONTROL_URL"
+        "[HOST:]PORT", "Address of the broker's control port.", usual="9090", envvar="PYKBROKER_CONTROL_URL"
     )
-    broker: str | None = option("NAME", "One that was asked for there by POST /brokers (docs/faults.md).")
+    broker: str | None = option("NAME", "An additional broker of that control port (docs/faults.md).")
 
     @property
     def place(self) -> Place:
@@ -28,7 +28,7 @@ class Control(Options):
 
 @command_group("pykbroker fault add disk_full", "pykbroker fault clear", "pykbroker fault list", usual="list")
 def fault() -> None:
-    """Faults of what `pykbroker dev --control PORT` runs."""
+    """Inject faults into `pykbroker dev --control`."""
 
 
 @fault.command("pykbroker fault add fail error=NOT_LEADER_OR_FOLLOWER api=Produce topic=orders nth=3")
@@ -37,9 +37,9 @@ def add(
     details: tuple[str, ...] = argument("[NAME=VALUE]..."),
     control: Control = options(Control),
 ) -> int:
-    """Have something go wrong.
+    """Inject a fault.
 
-    docs/faults.md lists the kinds, and what they take.
+    docs/faults.md lists the kinds of faults. NAME=VALUE gives a fault's arguments and selects its requests.
     """
     from pykbroker.testing.asking import ask, by_names
 
@@ -52,7 +52,7 @@ def add(
 
 @fault.command("pykbroker fault list", "pykbroker fault list --control 9190", name="list")
 def list_(control: Control = options(Control)) -> int:
-    """Those in force, and how many requests have met them."""
+    """List active faults and their hit counts."""
     from pykbroker.testing.asking import ask
 
     return ask(
@@ -62,7 +62,7 @@ def list_(control: Control = options(Control)) -> int:
 
 @fault.command("pykbroker fault clear", "pykbroker fault clear 7")
 def clear(number: str | None = argument("[ID]"), control: Control = options(Control)) -> int:
-    """Remove one, or all."""
+    """Remove one fault, or all faults."""
     from pykbroker.testing.asking import ask
 
     return ask(control.place, "DELETE", "/faults" if number is None else f"/faults/{number}")

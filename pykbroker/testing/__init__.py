@@ -1,4 +1,4 @@
-"""Kafka brokers for tests; see docs/testing.md.
+"""Kafka brokers for tests; see docs/testing.md and docs/generated/testing-api.md.
 
 The classes are imported on first use, because pytest loads this package in every project that has pykbroker installed.
 """
@@ -12,24 +12,60 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.name_clashes import require_own_packages
 
 if TYPE_CHECKING:
-    from pykbroker.testing.broker import Broker as Broker
-    from pykbroker.testing.case import KafkaMixin as KafkaMixin
-    from pykbroker.testing.cluster import Cluster as Cluster
-    from pykbroker.testing.containers import KafkaContainer as KafkaContainer
-    from pykbroker.testing.containers import RedpandaContainer as RedpandaContainer
-    from pykbroker.testing.contents import StoredRecord as StoredRecord
-    from pykbroker.testing.faults import Fault as Fault
-    from pykbroker.testing.requests import Request as Request
+    from pykbroker.testing.broker import Broker
+    from pykbroker.testing.case import KafkaMixin
+    from pykbroker.testing.clock import TestClock
+    from pykbroker.testing.cluster import Cluster
+    from pykbroker.testing.containers import KafkaContainer, RedpandaContainer
+    from pykbroker.testing.contents import Group, StoredRecord, Topic
+    from pykbroker.testing.control import ControlPort
+    from pykbroker.testing.decoded import DecodedRecord
+    from pykbroker.testing.faults import ActiveFault, Fault, Faults
+    from pykbroker.testing.kinds import RequestSelector
+    from pykbroker.testing.requests import Request, Requests
+    from pykbroker.testing.supervisor import BrokerDownError
 
+__all__ = [
+    "ActiveFault",
+    "Broker",
+    "BrokerDownError",
+    "Cluster",
+    "ControlPort",
+    "DecodedRecord",
+    "Fault",
+    "Faults",
+    "Group",
+    "KafkaContainer",
+    "KafkaMixin",
+    "RedpandaContainer",
+    "Request",
+    "RequestSelector",
+    "Requests",
+    "StoredRecord",
+    "TestClock",
+    "Topic",
+]
+
+# The module of each name, in the order of the API reference.
 _MODULES = {
     "Broker": "broker",
     "Cluster": "cluster",
-    "Fault": "faults",
-    "KafkaContainer": "containers",
     "KafkaMixin": "case",
-    "RedpandaContainer": "containers",
-    "Request": "requests",
     "StoredRecord": "contents",
+    "DecodedRecord": "decoded",
+    "Topic": "contents",
+    "Group": "contents",
+    "TestClock": "clock",
+    "Requests": "requests",
+    "Request": "requests",
+    "Faults": "faults",
+    "RequestSelector": "kinds",
+    "ActiveFault": "faults",
+    "Fault": "faults",
+    "BrokerDownError": "supervisor",
+    "ControlPort": "control",
+    "KafkaContainer": "containers",
+    "RedpandaContainer": "containers",
 }
 
 

@@ -1,10 +1,10 @@
-"""What a fault does with a request: functions that stand between the dispatcher and a handler.
+"""The actions of request faults: functions that run between the dispatcher and a handler.
 
-    async def action(met: Met, request, go_on) -> the response, or None for no answer
+    async def action(hit: FaultHit, request, call_next) -> the response, or None to send none
 
-`go_on(request)` has the request handled, maybe by the next fault. So faults can be combined, and each decides whether the
-request is done before it fails. Errors are put into answers by the handlers' own `refuse`, in the fields and with the
-peculiarities that Kafka has.
+`call_next(request)` passes the request to the next fault or to the handler. So faults compose, and each decides whether
+the request is processed before it fails. The handlers build the error responses, which therefore have Kafka's fields
+and quirks.
 """
 
 from __future__ import annotations
@@ -36,12 +36,11 @@ from pykbroker.testing.requests import Filter
 from wire.errors import ErrorCode
 
 GoOn = Callable[[Any], Awaitable[Any]]
-Action = Callable[["Met", Any, GoOn], Awaitable[Any]]
-
-PIECES = 20  # in which a slow answer is sent
-FULL_PAUSE_S = 0.01  # when the peer takes no more at the moment
-BATCH_LENGTH_AT, BATCH_LENGTH_END = 8, 12  # also of the messages before Kafka 0.11
-OF_PARTITIONS = (
+Action = Callable[["FaultHit", Any, GoOn], Awaitable[Any]]
+TRICKLE_PIECES = 20
+FULL_PAUSE_S = 0.01  # While the peer's buffer is full.
+BATCH_LENGTH_AT, BATCH_LENGTH_END = 8, 12  # The legacy formats have the same layout.
+PARTITION_ERRORS = (
     ErrorCode.LEADER_NOT_AVAILABLE,
     ErrorCode.LISTENER_NOT_FOUND,
     ErrorCode.REPLICA_NOT_AVAILABLE,
@@ -49,13 +48,13 @@ OF_PARTITIONS = (
 
 
 @dataclass(slots=True)
-class Met:
-    """A request that met a fault. about: which of its partitions are meant. wait_over: returns when the fault is removed."""
+class FaultHit:
+    """The context of a request that a fault affects. `filter` selects its partitions."""
 
     ctx: Context
     bound: Bound
-    about: Filter
-    wait_over: Callable[[], Awaitable[None]]
+    filter: Filter
+    wait_removed: Callable[[], Awaitable[None]]
 
     @property
     def names(self) -> Names:
@@ -65,72 +64,77 @@ class Met:
         return refused(self.bound, self.ctx, request, ApiError(code))
 
     def split(self, request: Any) -> tuple[Any, Any | None]:
-        return split(request, self.names, self.about.chooses) if self.about.has_place else (request, None)
+        return (
+            split(request, self.names, self.filter.matches_partition)
+            if self.filter.has_topic_or_partition
+            else (request, None)
+        )
 
     def close(self) -> NoReturn:
-        """The connection ends, and with it all that the request has met."""
+        """Close the connection, which aborts the request and its remaining faults."""
         self.ctx.connection.close()
-        raise Disconnect("a fault has ended it")
+        raise Disconnect("an injected fault closed it")
 
 
-def fail(code: ErrorCode, *, done: bool = False) -> Action:
-    """An error for what is meant; done: after it was done. Whatever else the request asks for is answered as ever."""
+def fail(code: ErrorCode, *, after: bool = False) -> Action:
+    """Fail the selected partitions, after processing them if `after` is set. The rest of the request is handled normally."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        if met.bound.api.name == "Metadata":
-            return mark(met, await go_on(request), told(code, request), has_ids(request))
-        taken, rest = met.split(request)
-        if done:
-            await go_on(taken)
-        refusal = met.refused(taken, told(code, taken))
-        if rest is None or refusal is None:
-            return refusal
-        return merge(await go_on(rest), refusal)
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        if hit.bound.api.name == "Metadata":
+            return fail_metadata(hit, await call_next(request), told(code, request), uses_topic_ids(request))
+        selected, rest = hit.split(request)
+        if after:
+            await call_next(selected)
+        error_response = hit.refused(selected, told(code, selected))
+        if rest is None or error_response is None:
+            return error_response
+        return merge(await call_next(rest), error_response)
 
     return act
 
 
-def when(fits: Callable[[Any], bool], action: Action) -> Action:
-    """For some requests only."""
+def when(predicate: Callable[[Any], bool], action: Action) -> Action:
+    """Apply `action` only to requests that satisfy `predicate`."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        return await (action(met, request, go_on) if fits(request) else go_on(request))
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        return await (action(hit, request, call_next) if predicate(request) else call_next(request))
 
     return act
 
 
 def fail_by_api(codes: Mapping[str, ErrorCode]) -> Action:
-    """One state of a cluster as each API tells it to clients of this version."""
+    """Fail each API with its own error code, translated for the request's version."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        api = met.bound.api.name
-        return await fail(error_codes.told(api, met.ctx.version, codes[api]))(met, request, go_on)
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        api = hit.bound.api.name
+        return await fail(error_codes.told(api, hit.ctx.version, codes[api]))(hit, request, call_next)
 
     return act
 
 
 def told(code: ErrorCode, request: Any) -> ErrorCode:
-    """A request that has ids instead of names hears that the id is unknown."""
+    """Return UNKNOWN_TOPIC_ID in place of UNKNOWN_TOPIC_OR_PARTITION if the request names topics by ID."""
     is_unknown = code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    return ErrorCode.UNKNOWN_TOPIC_ID if is_unknown and has_ids(request) else code
+    return ErrorCode.UNKNOWN_TOPIC_ID if is_unknown and uses_topic_ids(request) else code
 
 
-def has_ids(request: Any) -> bool:
+def uses_topic_ids(request: Any) -> bool:
     return any(getattr(topic, "topic_id", NO_ID) != NO_ID for topic in topics_of(request))
 
 
-def mark(met: Met, response: Any, code: ErrorCode, by_id: bool) -> Any:
-    """Metadata with an error for the topics that are meant. The addresses of the brokers stay, as in Kafka: no client could
-    do without them."""
+def fail_metadata(hit: FaultHit, response: Any, code: ErrorCode, by_id: bool) -> Any:
+    """Put an error into the selected topics of a Metadata response. As in Kafka, the broker addresses stay."""
     rows = []
     for topic in response.topics:
-        name = topic_of(topic, met.names)
+        name = topic_of(topic, hit.names)
         chosen = [
-            each for each in topic.partitions if met.about.chooses(NamedPartition(name, index_of(each)))
+            each
+            for each in topic.partitions
+            if hit.filter.matches_partition(NamedPartition(name, index_of(each)))
         ]
-        if not met.about.chooses(NamedPartition(name, None)) and not chosen:
+        if not hit.filter.matches_partition(NamedPartition(name, None)) and not chosen:
             rows.append(topic)
-        elif code in OF_PARTITIONS and chosen:
+        elif code in PARTITION_ERRORS and chosen:
             partitions = [without_leader(each, code) if each in chosen else each for each in topic.partitions]
             rows.append(changed(topic, "partitions", partitions))
         else:
@@ -143,50 +147,50 @@ def without_leader(partition: Any, code: ErrorCode) -> Any:
     return changed(changed(partition, "error_code", int(code)), "leader_id", -1)
 
 
-def delay(seconds: float, *, done: bool = False) -> Action:
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        if not done:
+def delay(seconds: float, *, after: bool = False) -> Action:
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        if not after:
             await trio.sleep(seconds)
-            return await go_on(request)
-        response = await go_on(request)
+            return await call_next(request)
+        response = await call_next(request)
         await trio.sleep(seconds)
         return response
 
     return act
 
 
-def cut(*, done: bool = False) -> Action:
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        if done:
-            await go_on(request)
-        met.close()
+def close_connection(*, after: bool = False) -> Action:
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        if after:
+            await call_next(request)
+        hit.close()
 
     return act
 
 
-def silence(*, done: bool = False) -> Action:
-    """No answer, and nothing more is read from that client, until it gives up or the fault is removed."""
+def blackhole(*, after: bool = False) -> Action:
+    """Neither respond nor read until the client disconnects or the fault is removed. Then close the connection."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        if done:
-            await go_on(request)
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        if after:
+            await call_next(request)
         async with trio.open_nursery() as nursery:
-            met.ctx.connection.when_ended(nursery.cancel_scope.cancel)
-            await met.wait_over()
+            hit.ctx.connection.when_ended(nursery.cancel_scope.cancel)
+            await hit.wait_removed()
             nursery.cancel_scope.cancel()
-        met.close()
+        hit.close()
 
     return act
 
 
-async def hold(met: Met, request: Any, go_on: GoOn) -> Any:
-    await met.wait_over()
-    return await go_on(request)
+async def hold(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    await hit.wait_removed()
+    return await call_next(request)
 
 
 def throttle(milliseconds: int) -> Action:
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        response = await go_on(request)
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        response = await call_next(request)
         if hasattr(response, "throttle_time_ms"):
             response.throttle_time_ms = milliseconds
         return response
@@ -194,72 +198,72 @@ def throttle(milliseconds: int) -> Action:
     return act
 
 
-async def corrupt(met: Met, request: Any, go_on: GoOn) -> Any:
-    """One byte of the first batch of each partition that is meant is another: its checksum is wrong."""
-    response = await go_on(request)
+async def corrupt(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+    """Change one byte in the first batch of each selected partition, which invalidates its CRC."""
+    response = await call_next(request)
     for topic in getattr(response, "responses", ()):
-        name = topic_of(topic, met.names)
+        name = topic_of(topic, hit.names)
         for row in getattr(topic, "partitions", ()):
-            if row.records and met.about.chooses(NamedPartition(name, row.partition_index)):
-                row.records = spoilt(as_bytes(row.records))
+            if row.records and hit.filter.matches_partition(NamedPartition(name, row.partition_index)):
+                row.records = corrupt_first_batch(as_bytes(row.records))
     return response
 
 
-def spoilt(records: bytes) -> bytes:
-    """With the last byte of the first batch changed, or the last of what is there of it."""
+def corrupt_first_batch(records: bytes) -> bytes:
+    """Invert the last byte of the first batch, or of its available part if it is incomplete."""
     length = int.from_bytes(records[BATCH_LENGTH_AT:BATCH_LENGTH_END], "big")
     at = min(BATCH_LENGTH_END + length, len(records)) - 1
     return records[:at] + bytes([records[at] ^ 0xFF]) + records[at + 1 :]
 
 
 def as_bytes(part: Any) -> bytes:
-    """Of an answer; what stands in a file is read."""
+    """Return a part of a response as bytes, reading it from its file if necessary."""
     return bytes(part) if isinstance(part, BUFFERS) else bytes(part.read(len(part)))
 
 
-def truncate(count: int) -> Action:
-    """Only the first bytes of the answer arrive, then the connection ends."""
+def truncate_response(count: int) -> Action:
+    """Send at most `count` bytes of the response, never all of it, and then close the connection."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        frame = frame_of(met, await go_on(request))
-        await send(met, frame[: min(count, len(frame) - 1)])
-        met.close()
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        frame = encode_frame(hit, await call_next(request))
+        await send(hit, frame[: min(count, len(frame) - 1)])
+        hit.close()
 
     return act
 
 
 def trickle(seconds: float) -> Action:
-    """The answer comes in pieces, the last after so many seconds."""
+    """Send the response in pieces, spread over `seconds`."""
 
-    async def act(met: Met, request: Any, go_on: GoOn) -> Any:
-        frame = frame_of(met, await go_on(request))
-        size = -(-len(frame) // PIECES) or 1
+    async def act(hit: FaultHit, request: Any, call_next: GoOn) -> Any:
+        frame = encode_frame(hit, await call_next(request))
+        size = -(-len(frame) // TRICKLE_PIECES) or 1
         for start in range(0, len(frame), size):
             piece = frame[start : start + size]
             await trio.sleep(seconds * len(piece) / len(frame))
-            await send(met, piece)
+            await send(hit, piece)
 
     return act
 
 
-def frame_of(met: Met, response: Any) -> bytes:
+def encode_frame(hit: FaultHit, response: Any) -> bytes:
     if response is None:
         return b""
-    return b"".join(map(as_bytes, framed(met.bound, met.ctx.correlation_id, met.bound.build(response))))
+    return b"".join(map(as_bytes, framed(hit.bound, hit.ctx.correlation_id, hit.bound.build(response))))
 
 
-async def send(met: Met, data: bytes) -> None:
-    """Past the connection, which waits for the answer meanwhile: it sends only what was answered before."""
-    connection = met.ctx.connection
+async def send(hit: FaultHit, data: bytes) -> None:
+    """Write directly to the transport, after the connection has sent its earlier responses."""
+    connection = hit.ctx.connection
     while data and not connection.closed:
-        sent = 0 if connection._outgoing_bytes else send_now(met, data)
+        sent = 0 if connection._outgoing_bytes else send_now(hit, data)
         data = data[sent:]
         if not sent:
             await trio.sleep(FULL_PAUSE_S)
 
 
-def send_now(met: Met, data: bytes) -> int:
+def send_now(hit: FaultHit, data: bytes) -> int:
     try:
-        return met.ctx.connection.transport.send([data], len(data))
+        return hit.ctx.connection.transport.send([data], len(data))
     except OSError:
-        met.close()
+        hit.close()

@@ -1,8 +1,8 @@
-"""Something that Trio's loop does at a given time by itself.
+"""A timer callback that Trio's event loop runs directly.
 
-A task that sleeps until then takes several rounds of the loop for each event, and a simulated network has thousands of
-events in a second. Trio keeps the deadlines of its cancel scopes in one heap, and cancels each scope when it is due; an
-`Alarm` stands there as if it was one.
+A sleeping task costs several loop iterations per event, and a simulated network has thousands of events per second.
+Trio keeps the deadlines of its cancel scopes in one heap, and cancels each scope when it is due. An `Alarm` registers
+itself in that heap as if it were a cancel scope.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from trio._core._run import GLOBAL_RUN_CONTEXT
 
 
 class Alarm:
-    """call: outside of any task, so it must not raise."""
+    """Runs `call` outside any task, so `call` must not raise."""
 
     __slots__ = ("_call", "_deadlines", "_registered_deadline")
 
     def __init__(self, call: Callable[[], None]) -> None:
         self._call = call
-        self._deadlines: Any = None  # of the run of Trio in which it is set
-        self._registered_deadline = math.inf  # Trio looks at it
+        self._deadlines: Any = None  # The heap of the Trio run in which the alarm is set.
+        self._registered_deadline = math.inf  # Trio reads this attribute.
 
     def ring_by(self, time: float) -> None:
-        """At that time, or earlier if it was set so."""
-        # Behind the deadlines of tasks for the same time: Trio would order these by their places in memory.
+        """Schedule the call for `time`, unless it is already scheduled earlier."""
+        # Just after tasks with the same deadline, because Trio would break the tie by memory address.
         deadline = math.nextafter(time, math.inf)
         deadlines: Any = GLOBAL_RUN_CONTEXT.runner.deadlines
         if deadlines is self._deadlines:
@@ -37,9 +37,9 @@ class Alarm:
         deadlines.add(deadline, self)
 
     def cancel(self, _reason: object = None) -> None:
-        """Trio's loop calls this at the deadline."""
+        """Fire the alarm. Trio's loop calls this at the deadline."""
         self._deadlines.remove(self._registered_deadline, self)
         self._deadlines, self._registered_deadline = None, math.inf
         self._call()
 
-    _cancel = cancel  # what later versions of Trio call
+    _cancel = cancel  # Later versions of Trio call this name.

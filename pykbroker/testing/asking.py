@@ -1,4 +1,4 @@
-"""`pykbroker fault`: asks a broker that `pykbroker dev --control PORT` runs, as a test in another language would."""
+"""The client of the control port that `pykbroker fault` uses."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from urllib.parse import quote
 from pykbroker.errors import ConfigError
 from pykbroker.text.addresses import address_of, bracketed
 
-PATIENCE_S = 30.0
+REQUEST_TIMEOUT_S = 30.0
 
 
 def by_names(pairs: Sequence[str]) -> dict[str, str]:
-    """NAME=VALUE, by name. Raises: ValueError."""
+    """Parse NAME=VALUE arguments, or raise ValueError."""
     for each in pairs:
         if "=" not in each:
             raise ValueError(f"{each} is not NAME=VALUE")
@@ -24,38 +24,41 @@ def by_names(pairs: Sequence[str]) -> dict[str, str]:
 
 
 class Place(NamedTuple):
-    """Who is asked. control: HOST:PORT. broker: the name of a further broker; None for the first one."""
+    """`control` is the control port's HOST:PORT. `broker` names one of its additional brokers, or is None for the main
+    one.
+    """
 
     control: str
     broker: str | None
 
 
 def ask(
-    place: Place, method: str, path: str, body: Mapping[str, Any] | None = None, if_none: str = ""
+    target: Place, method: str, path: str, body: Mapping[str, Any] | None = None, if_none: str = ""
 ) -> int:
-    """One question to a control port; prints the answer, or if that is an empty list `if_none`. Returns the exit code."""
-    connection = HTTPConnection(place.control, timeout=PATIENCE_S)
+    """Send one request, print the response, and return the exit code. `if_none` is printed in place of an empty list."""
+    connection = HTTPConnection(target.control, timeout=REQUEST_TIMEOUT_S)
     try:
         data = None if body is None else json.dumps(body)
-        if place.broker is not None:
-            path = f"/brokers/{quote(place.broker, safe='')}{path}"
+        if target.broker is not None:
+            path = f"/brokers/{quote(target.broker, safe='')}{path}"
         connection.request(method, path, data, {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        found = json.loads(answer.read())
+        response = connection.getresponse()
+        result = json.loads(response.read())
     except (OSError, HTTPException, ValueError) as error:
         print(
-            f"pykbroker: no control port answers at {place.control}: {cause(error)}; start `pykbroker dev --control PORT`",
+            f"pykbroker: cannot reach the control port at {target.control}: {cause(error)};"
+            " start `pykbroker dev --control PORT`",
             file=sys.stderr,
         )
         return 1
     finally:
         connection.close()
-    if answer.status >= 400:
-        print(f"pykbroker: {found['error']}", file=sys.stderr)
+    if response.status >= 400:
+        print(f"pykbroker: {result['error']}", file=sys.stderr)
         return 1
-    if found == [] and if_none:
+    if result == [] and if_none:
         print(if_none, file=sys.stderr)
-    for line in found if isinstance(found, list) else [found]:
+    for line in result if isinstance(result, list) else [result]:
         print(" ".join(f"{name}={value}" for name, value in line.items()))
     return 0
 
@@ -65,7 +68,7 @@ def cause(error: Exception) -> str:
 
 
 def address(text: str) -> str:
-    """HOST:PORT, also of a port alone, or of the URL that `pykbroker dev` prints. Raises: ConfigError."""
+    """Return HOST:PORT for an address, a port, or the URL that `pykbroker dev` prints. Raise ConfigError otherwise."""
     try:
         host, port = address_of(text, host="127.0.0.1")
     except ValueError as error:

@@ -1,13 +1,7 @@
-"""A broker in a thread of this process, beside a test's own code: real sockets, and a clock that can be moved by days.
+"""A broker for tests that runs in a thread of this process, with real sockets and a clock that can jump by days.
 
-    with Broker() as broker:
-        producer = KafkaProducer(bootstrap_servers=broker.bootstrap_servers)
-        ...
-        broker.clock.advance(days=7)
-
-Its data are in memory unless a directory is given. All work is done on its one loop, also what would block elsewhere:
-so it is known when everything that was due is done (clock.py). Methods are called from any other thread, also from one
-that runs asyncio or Trio: what they ask for takes a millisecond or so, and never waits for the caller's loop.
+The broker does all of its work on one event loop, including work that would otherwise run in worker threads. That is
+how `TestClock.advance` knows when everything that was due has finished.
 """
 
 from __future__ import annotations
@@ -31,11 +25,11 @@ from pykbroker.testing.contents import Data, Group, Headers, StoredRecord, Topic
 from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.faults import Faults
 from pykbroker.testing.given import check_type, settings_as_text, warn_of_unknown
-from pykbroker.testing.lives import IsDown, Lives
 from pykbroker.testing.logins import client_settings, protection
 from pykbroker.testing.loop import Loop, stood_still
 from pykbroker.testing.programs import LastTest
 from pykbroker.testing.requests import Requests
+from pykbroker.testing.supervisor import BrokerDownError, Supervisor
 
 if TYPE_CHECKING:
     from pykbroker.config.listeners import ListenerAddress
@@ -47,13 +41,13 @@ HOST = "127.0.0.1"
 IN_MEMORY = DataPaths(("/pykbroker/log",), "/pykbroker/zk")
 PATIENCE_S = 10.0
 
-# One partition is as good as fifty for a test, and faster; and a client that is silent while days are jumped over keeps its
-# connection.
+# One partition is enough for a test, and faster than fifty. Idle connections must survive a clock jump of several days.
 SETTINGS = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "connections.max.idle.ms": "-1",
-    "max.incremental.fetch.session.cache.slots": "0",  # each Fetch names its topics, so that faults find them
+    # Without fetch sessions, each Fetch names its topics, so faults can match it.
+    "max.incremental.fetch.session.cache.slots": "0",
 }
 
 SCHEMAS = "_schemas"
@@ -62,19 +56,36 @@ T = TypeVar("T")
 
 
 class Broker:
-    """Serves from its making on, until `stop` or the end of its `with` or `async with`.
+    """A Kafka-compatible broker in a background thread of this process.
 
-    settings: by Kafka's names; numbers and booleans may be Python's. data_dir: where its data lie, which the next broker may
-    find there; None: in memory.
-    port: 0 picks one. sasl, tls, users: how clients have to log in (logins.py), which `client_settings` tells them. name:
-    stands in the lines of the log that are about it. emulate: the Apache Kafka release to behave like, such as "3.9".
-    Raises: StartError (ConfigError for a wrong value), ValueError.
+    It accepts connections as soon as the constructor returns, and runs until `stop` is called or its `with` or `async
+    with` block ends. `async with` works under asyncio, Trio and anyio. Call its methods from any thread. Most take
+    about a millisecond, and none depends on the caller's event loop. Those with a `timeout`, in seconds, block the
+    calling thread while they wait. The methods that read and write records and topics use no connection, so request
+    faults do not affect them.
 
-    clock: its time, which `clock.advance(days=7)` moves on. requests: what clients have asked. faults: what is to go
-    wrong, as `broker.faults.on(api="Produce", nth=3).fail("NOT_LEADER_OR_FOLLOWER")`.
+    Args:
+        settings: Broker settings by their Kafka names. Values can be strings, numbers, booleans or lists. An unknown
+            name causes a warning.
+        port: The port for clients. The default picks a free one.
+        data_dir: A directory for the data, which a later broker can open again. By default, the data is in memory.
+        sasl: Require authentication with this SASL mechanism: "PLAIN", "SCRAM-SHA-256" or "SCRAM-SHA-512".
+        tls: Require TLS, with generated certificates. This needs the extra `auth`.
+        users: The SASL users, as a mapping from name to password. The default is one user, "tester".
+        name: A name that identifies this broker in log lines.
+        emulate: The Apache Kafka release to behave like, such as "3.9".
+
+    Attributes:
+        clock: The broker's `TestClock`.
+        faults: The broker's `Faults`.
+        requests: The `Requests` that clients have sent.
+
+    Raises:
+        StartError: The broker cannot start. An invalid setting raises its subclass `ConfigError`.
+        ValueError: `sasl` or `users` is invalid.
     """
 
-    _network: Network | None = None  # a subclass may replace these two
+    _network: Network | None = None  # Subclasses may override these two.
     _memory_paths = IN_MEMORY
 
     def __init__(
@@ -93,45 +104,45 @@ class Broker:
         given = {name_of(name): value for name, value in settings_as_text(settings).items()}
         given |= settings_as_text({"pykbroker.emulate": emulate})
         warn_of_unknown(given)
-        self._protection = protection(sasl, tls, users)
-        own = {"listeners": f"{self._protection.protocol}://{HOST}:{port}"} | self._protection.settings()
-        self._settings = own | SETTINGS | given
+        self._security = protection(sasl, tls, users)
+        listener_settings = {
+            "listeners": f"{self._security.protocol}://{HOST}:{port}"
+        } | self._security.settings()
+        self._settings = listener_settings | SETTINGS | given
         config = checked(self._settings, {})
-        if logging.getLogger(
-            "pykbroker"
-        ).propagate:  # Otherwise a command has logged these with their origins.
+        # If the log does not propagate, a command is running and has already logged these warnings with their origins.
+        if logging.getLogger("pykbroker").propagate:
             for warning in security_warnings(config, self._settings):
                 get_logger(__name__).warning("%s", warning)
         self._data_dir = data_dir
         self.requests = Requests()
         self.faults = Faults(self.requests)
-        self._last_test = LastTest()
+        self._stale_clients = LastTest()
         self._connected = Connected()
         self._registry: Registry | None = None
         self._registry_url = ""
-        self._begin()
+        self._start()
 
-    def _begin(self) -> None:
-        """Raises: StartError."""
+    def _start(self) -> None:
         time = VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None)
         self.clock = TestClock(
             time, self._ask, lambda seconds: self._connected.postpone(self._server, seconds)
         )
         files = MemoryDisk(now_ms=time.now_ms) if self._data_dir is None else DiskFiles()
         paths = self._memory_paths if self._data_dir is None else of_data_dir(self._data_dir)
-        around = self.faults.around, self._last_test.around, self._connected.around
-        self._lives = Lives(self._settings, paths, files, time, *around, network=self._network)
-        self.faults.attach(self._lives, self._ask)
-        self._loop = Loop(self._lives.run, time, self._thread)
-        self._first_settings = self._server.metadata.image.configs
+        wrappers = self.faults.wrap_handler, self._stale_clients.wrap_handler, self._connected.wrap_handler
+        self._supervisor = Supervisor(self._settings, paths, files, time, *wrappers, network=self._network)
+        self.faults.attach(self._supervisor, self._ask)
+        self._loop = Loop(self._supervisor.run, time, self._thread)
+        self._initial_configs = self._server.metadata.image.configs
 
     @property
     def _server(self) -> Server:
-        return self._lives.server
+        return self._supervisor.server
 
     @property
     def bootstrap_servers(self) -> str:
-        """HOST:PORT, as clients take it."""
+        """The HOST:PORT to give to clients."""
         return f"{HOST}:{self._server.ports.sockets[0][1].port}"
 
     @property
@@ -140,17 +151,21 @@ class Broker:
         return [address._replace(port=socket.port) for address, socket in self._server.ports.sockets]
 
     def client_settings(self, library: str = "confluent-kafka", *, user: str | None = None) -> dict[str, Any]:
-        """All that a client needs to connect and to log in, as that library takes it: "confluent-kafka" (and whatever else
-        is made of librdkafka), "kafka-python", "aiokafka" or "java". user: the first one if None. Raises: ValueError.
+        """Return the settings that a client needs to connect, including those for SASL and TLS.
+
+        Args:
+            library: "confluent-kafka" (also for other librdkafka clients), "kafka-python", "aiokafka" or "java".
+            user: One of `users`. The default is the first.
         """
         __tracebackhide__ = True
-        return client_settings(self.bootstrap_servers, self._protection, library, user)
+        return client_settings(self.bootstrap_servers, self._security, library, user)
 
     @property
     def schema_registry_url(self) -> str:
-        """Of a schema registry that is this broker's own, with Confluent's interface. It runs from the first request on.
+        """The URL of this broker's own Confluent-compatible schema registry, which starts at its first request.
 
-        It wants the same login as the broker, which stands in the URL, and the same TLS. Raises: StartError.
+        With `sasl`, the URL contains the first user's name and password. With `tls`, it starts with `https`, and
+        clients must trust the file `client_settings()["ssl.ca.location"]`.
         """
         if self._registry is None:
             self.open_schema_registry()
@@ -158,31 +173,29 @@ class Broker:
 
     @property
     def has_schema_registry(self) -> bool:
-        """Whether it runs already."""
+        """Whether the schema registry's port is open."""
         return self._registry is not None
 
     def open_schema_registry(self, port: int = 0, host: str = HOST) -> None:
-        """Where it is to be found; port 0 picks one. Raises: StartError."""
+        """Open the schema registry at a specific address. Port 0 picks a free one."""
         from pykbroker.testing.schema_registry import registry_of
 
-        found = registry_of(self.bootstrap_servers, self._protection, port, host, self.faults.meet_registry)
+        found = registry_of(self.bootstrap_servers, self._security, port, host, self.faults.apply_to_registry)
         self._registry, self._registry_url = found
 
     @property
     def is_running(self) -> bool:
-        """It is not while it has been killed (`faults.down`)."""
-        return self._lives.is_up
+        """Whether the broker is up. It is not after `stop`, or while `faults.down` is active."""
+        return self._supervisor.is_up
 
     @property
     def has_clients(self) -> bool:
-        """Whether one is connected."""
+        """Whether any client is connected."""
         return any(listener.connections for listener in self._server.ports.listeners)
-
-    # -- what is in it -------------------------------------------------------------------------------------------------
 
     @property
     def topics(self) -> dict[str, Topic]:
-        """By name; without the broker's own, and without that of its schema registry."""
+        """The topics by name, without the internal topics of the broker and its schema registry."""
         found = self._ask(contents.topics, self._server)
         if self._registry is not None:
             found.pop(SCHEMAS, None)
@@ -190,9 +203,9 @@ class Broker:
 
     @property
     def groups(self) -> dict[str, Group]:
-        """Consumer groups by name, with their members and committed offsets."""
+        """The consumer groups by name, with their members and committed offsets."""
         __tracebackhide__ = True
-        return self._ask(self._lives.ask, contents.groups)
+        return self._ask(self._supervisor.call, contents.groups)
 
     @overload
     def records(
@@ -223,11 +236,16 @@ class Broker:
         timeout: float = PATIENCE_S,
         decoded: bool = False,
     ) -> list[StoredRecord] | list[DecodedRecord]:
-        """What a consumer of the topic finds, by partition and offset; none if there is no such topic.
+        """Return a topic's records as `StoredRecord`, ordered by partition and offset. A missing topic has none.
 
-        count: wait until there are so many, for `timeout` seconds. uncommitted: also those of transactions that are open
-        or were aborted. decoded: with keys and values as their schemas say, which are in this broker's schema registry.
-        Raises: TypeError, TimeoutError; ValueError, which says why a record cannot be decoded.
+        Args:
+            count: Wait until the topic has at least this many records.
+            uncommitted: Include the records of open and aborted transactions.
+            decoded: Return `DecodedRecord` instead, using this broker's schema registry.
+
+        Raises:
+            TimeoutError: The topic has fewer than `count` records after `timeout` seconds.
+            ValueError: A record cannot be decoded.
         """
         __tracebackhide__ = True
         check_type(int, count=count)
@@ -236,57 +254,63 @@ class Broker:
             return stored
         from pykbroker.testing.decoded import decoded_records
 
-        return decoded_records(stored, self.schema_registry_url, self._protection)
+        return decoded_records(stored, self.schema_registry_url, self._security)
 
     def _records(self, topic: str, count: int, uncommitted: bool, timeout: float) -> list[StoredRecord]:
         __tracebackhide__ = True
         if not count:
-            return self._ask(self._lives.ask, contents.records, topic, uncommitted)
+            return self._ask(self._supervisor.call, contents.records, topic, uncommitted)
         try:
-            return self._ask(contents.wait_records, self._lives, topic, count, uncommitted, timeout=timeout)
+            return self._ask(
+                contents.wait_records, self._supervisor, topic, count, uncommitted, timeout=timeout
+            )
         except TimeoutError:
-            if not self._lives.is_up:
-                raise TimeoutError(f"after {timeout:g} s {IsDown()}") from None
+            if not self._supervisor.is_up:
+                raise TimeoutError(f"after {timeout:g} s {BrokerDownError()}") from None
             found = len(self.records(topic, uncommitted=uncommitted))
-            there = self.topics
-            where = topic if topic in there else f"{topic}, which does not exist{contents.but(there)},"
+            topics = self.topics
+            where = (
+                topic
+                if topic in topics
+                else f"{topic}, which does not exist{contents.existing_names(topics)},"
+            )
             hidden = len(self.records(topic, uncommitted=True)) - found
-            open_ones = f"; {hidden} are of transactions that were not committed" if hidden > 0 else ""
+            uncommitted_note = f"; {hidden} more belong to open or aborted transactions" if hidden > 0 else ""
             raise TimeoutError(
-                f"{found} of {count} records are in {where} after {timeout:g} s{open_ones}{stood_still()}"
+                f"{found} of {count} records are in {where} after {timeout:g} s{uncommitted_note}{stood_still()}"
             ) from None
 
     def wait_consumed(self, topic: str, group: str, timeout: float = PATIENCE_S) -> None:
-        """Until the group has committed all that is in the topic. Raises: TimeoutError."""
+        """Wait until a consumer group has committed all records of a topic, or raise TimeoutError."""
         __tracebackhide__ = True
         try:
-            self._ask(contents.wait_consumed, self._lives, group, topic, timeout=timeout)
+            self._ask(contents.wait_consumed, self._supervisor, group, topic, timeout=timeout)
         except TimeoutError:
-            if not self._lives.is_up:
-                raise TimeoutError(f"after {timeout:g} s {IsDown()}") from None
-            what = self._ask(self._lives.ask, contents.why_not_consumed, group, topic)
+            if not self._supervisor.is_up:
+                raise TimeoutError(f"after {timeout:g} s {BrokerDownError()}") from None
+            reason = self._ask(self._supervisor.call, contents.why_not_consumed, group, topic)
             where = f"topic {topic}, group {group}, after {timeout:g} s"
-            raise TimeoutError(f"{what}: {where}{stood_still()}") from None
+            raise TimeoutError(f"{reason}: {where}{stood_still()}") from None
 
-    def leader_of(self, topic: str, partition: int = 0) -> int | None:
-        """The id of the broker that leads it, as far as this one knows."""
+    def leader_id(self, topic: str, partition: int = 0) -> int | None:
+        """Return the ID of a partition's leader according to this broker's metadata, or None if it has none."""
         image = self._server.metadata.image.partition(topic, partition)
         return None if image is None or image.leader < 0 else image.leader
 
-    # -- what is put into it -------------------------------------------------------------------------------------------
+    leader_of = leader_id  # The former name.
 
     def create_topic(
         self, name: str, partitions: int = 1, config: Mapping[str, object] | None = None
     ) -> None:
-        """config: settings of the topic by Kafka's names. Raises: TypeError, ApiError."""
+        """Create a topic. `config` holds topic settings by their Kafka names. Kafka's errors are raised as `ApiError`."""
         __tracebackhide__ = True
         check_type(int, partitions=partitions)
-        self._ask(self._lives.ask, contents.create_topic, name, partitions, settings_as_text(config))
+        self._ask(self._supervisor.call, contents.create_topic, name, partitions, settings_as_text(config))
 
     def delete_topic(self, name: str) -> None:
-        """With all its records. Raises: ApiError."""
+        """Delete a topic and its records. Kafka's errors are raised as `ApiError`."""
         __tracebackhide__ = True
-        self._ask(self._lives.ask, contents.delete_topic, name)
+        self._ask(self._supervisor.call, contents.delete_topic, name)
 
     def produce(
         self,
@@ -297,57 +321,66 @@ class Broker:
         partition: int = 0,
         timestamp_ms: int | None = None,
     ) -> int:
-        """Append records, which are committed then; the offset of the first. A topic that is missing is created.
+        """Append one record per value, wait until they are committed, and return the offset of the first.
 
-        Text is written as UTF-8. timestamp_ms: since 1970, now if None. Raises: TypeError, ApiError.
+        A missing topic is created. Kafka's errors are raised as `ApiError`.
+
+        Args:
+            *values: Bytes, strings (encoded as UTF-8) or None. The same types apply to `key` and to header values.
+            headers: A mapping, or a sequence of (name, value) pairs.
+            timestamp_ms: Milliseconds since the Unix epoch. The default is the broker's current time.
         """
         __tracebackhide__ = True
         if not values:
             raise TypeError(
-                'there is no value: give one or more behind the topic, as produce("orders", "a book")'
+                'no value was given: pass one or more after the topic, as in produce("orders", "a book")'
             )
         check_type(int, partition=partition, timestamp_ms=timestamp_ms)
         record = contents.as_bytes(key), contents.as_headers(headers), partition, timestamp_ms
         data = [*map(contents.as_bytes, values)]
-        offset: int = self._ask(self._lives.ask, contents.produce, topic, data, *record)
+        offset: int = self._ask(self._supervisor.call, contents.produce, topic, data, *record)
         return offset
 
     def clear(self) -> None:
-        """As after the start: no faults, no topics but those of pykbroker.create.topics, no groups, no changed settings, no
-        requests noted, and the time of the machine. Clients stay connected, and go on; but share consumers end when their
-        group is gone."""
+        """Reset the broker to its initial state, as `kafka_broker` does before each test.
+
+        This removes faults, topics, groups, schemas, ACLs, changed settings and recorded requests, aborts open
+        transactions, and resets the clock. The topics of `pykbroker.create.topics` are created again. Clients stay
+        connected and continue, except for share consumers, which stop when their group is gone.
+        """
         self.faults.clear()
         if self._registry is not None:
             self._registry.forget()
-        self._ask(self._lives.start)  # a test may have left it down
+        self._ask(self._supervisor.start)  # A test may have left it down.
         topics = self.topics
-        self._ask(self._lives.ask, contents.clear, self._first_settings)
-        self._last_test.ended(topics)
+        self._ask(self._supervisor.call, contents.clear, self._initial_configs)
+        self._stale_clients.ended(topics)
         self.clock.reset()
         self.requests.clear()
 
     def renew(self) -> None:
-        """As `clear`; a broker that was stopped runs again, at the same address."""
+        """Call `clear`, or start the broker again at the same address if it was stopped."""
         if self._loop.has_ended:
             port = self.bootstrap_servers.rpartition(":")[2]
-            self._settings["listeners"] = f"{self._protection.protocol}://{HOST}:{port}"
+            self._settings["listeners"] = f"{self._security.protocol}://{HOST}:{port}"
             self.faults.clear()
             self.requests.clear()
-            self._begin()
+            self._start()
         else:
             self.clear()
 
-    # -- its life ------------------------------------------------------------------------------------------------------
-
     def stop(self) -> None:
-        """A clean stop; returns when it is done. Again: does nothing. Raises whatever ended the broker before."""
+        """Shut the broker down cleanly and wait until it has stopped. A second call does nothing.
+
+        If an exception has already stopped the broker, that exception is raised here.
+        """
         registry, self._registry = self._registry, None
         if registry is not None:
             registry.close()
-        self._loop.end(self._lives.stop)
+        self._loop.end(self._supervisor.stop)
 
     def wait(self) -> None:
-        """Until it has ended."""
+        """Block until the broker has stopped."""
         self._loop.wait()
 
     def __enter__(self) -> Broker:
@@ -370,4 +403,4 @@ class Broker:
         self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any, timeout: float | None = None
     ) -> T:
         __tracebackhide__ = True
-        return self._loop.ask(work, *arguments, timeout=timeout)
+        return self._loop.call(work, *arguments, timeout=timeout)

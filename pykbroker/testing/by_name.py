@@ -1,123 +1,121 @@
-"""Faults as plain data: for the control port, the command line, and the table in docs/faults.md.
+"""Adds and describes faults by name, with JSON arguments, for the control port and `pykbroker fault`.
 
     add(faults, "fail", {"error": "NOT_LEADER_OR_FOLLOWER", "api": "Produce", "nth": 3})
 
-`python -m pykbroker.testing.by_name` prints the table.
+`python -m pykbroker.testing.by_name` prints all kinds of faults.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from inspect import Parameter, getdoc, signature
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.testing.faults import Condition, Fault, Faults
-from pykbroker.testing.incidents import INCIDENTS
-from pykbroker.testing.kinds import KINDS
+from pykbroker.testing.faults import ActiveFault, Fault, Faults
+from pykbroker.testing.incidents import FORMER_BROKER_FAULTS, INCIDENTS
+from pykbroker.testing.kinds import FORMER_REQUEST_FAULTS, KINDS
 from pykbroker.text.words import yes_or_no
 
 if TYPE_CHECKING:
-    from pykbroker.testing.kinds import On
+    from pykbroker.testing.kinds import RequestSelector
 
 
-LARGEST = 2**53  # up to here a number is the same in every language
+MAX_JSON_INTEGER = 2**53  # Larger integers lose precision in many JSON parsers.
 
 
 def parameters(method: Callable[..., Any]) -> dict[str, Parameter]:
-    """What it takes, by name."""
-    found = dict(signature(method).parameters)
-    del found["self"]
-    return found
+    """Return a method's parameters without `self`."""
+    by_name = dict(signature(method).parameters)
+    del by_name["self"]
+    return by_name
 
 
-WHICH = parameters(Faults.on)
+SELECTOR_PARAMETERS = parameters(Faults.on)
 
 
-def add(faults: Faults, kind: str, given: Mapping[str, Any]) -> Condition | None:
-    """What `faults.on(...).KIND(...)` or `faults.KIND(...)` returns.
+def add(faults: Faults, kind: str, given: Mapping[str, Any]) -> ActiveFault | None:
+    """Call `faults.on(...).KIND(...)` or `faults.KIND(...)`, and return the result.
 
-    given: the arguments of both by their names; numbers may be text. Raises: ValueError that says what is wrong.
+    `given` holds the arguments of both calls, and numbers may be strings. A ValueError says which argument is wrong.
     """
-    if kind in INCIDENTS:
-        method = INCIDENTS[kind]
+    if method := INCIDENTS.get(kind) or FORMER_BROKER_FAULTS.get(kind):
         return method(faults, **checked(kind, given, parameters(method)))  # type: ignore[no-any-return]
-    if kind not in KINDS:
-        raise ValueError(f"{kind!r} is not a kind of fault; there are {', '.join([*KINDS, *INCIDENTS])}")
-    method = KINDS[kind]
+    method = KINDS.get(kind) or FORMER_REQUEST_FAULTS.get(kind)
+    if method is None:
+        raise ValueError(f"{kind!r} is not a kind of fault; the kinds are {', '.join([*KINDS, *INCIDENTS])}")
     details = parameters(method)
-    values = checked(kind, given, WHICH | details)
-    on: On = faults.on(**{name: value for name, value in values.items() if name in WHICH})
+    values = checked(kind, given, SELECTOR_PARAMETERS | details)
+    on: RequestSelector = faults.on(
+        **{name: value for name, value in values.items() if name in SELECTOR_PARAMETERS}
+    )
     return method(on, **{name: value for name, value in values.items() if name in details})  # type: ignore[no-any-return]
 
 
 def checked(kind: str, given: Mapping[str, Any], known: Mapping[str, Parameter]) -> dict[str, Any]:
-    """The arguments with their types. Raises: ValueError."""
+    """Check `given` against the `known` parameters, and convert each value to its parameter's type."""
     missing = [name for name, each in known.items() if each.default is Parameter.empty and name not in given]
     if missing:
         raise ValueError(f"{kind} needs {', '.join(missing)}")
     unknown = given.keys() - known.keys()
     if unknown:
         raise ValueError(
-            f"{kind} takes no {', '.join(sorted(unknown))}; it takes {', '.join(known) or 'nothing'}"
+            f"{kind} does not take {', '.join(sorted(unknown))}; it takes {', '.join(known) or 'no arguments'}"
         )
-    return {name: typed(name, value, known[name]) for name, value in given.items() if value is not None}
+    return {name: convert(name, value, known[name]) for name, value in given.items() if value is not None}
 
 
-def typed(name: str, value: Any, parameter: Parameter) -> Any:
-    """The value as its annotation says (`int | None`). Raises: ValueError."""
-    wanted = str(parameter.annotation).partition(" |")[0]
-    if wanted == "str":
+def convert(name: str, value: Any, parameter: Parameter) -> Any:
+    """Convert a value to the type of the parameter's annotation, such as `int | None`, or raise ValueError."""
+    type_name = str(parameter.annotation).partition(" |")[0]
+    if type_name == "str":
         if isinstance(value, str):
             return value
-    elif wanted in ("bool", "Mapping[str, object]"):
-        if wanted == "bool" and isinstance(value, str):
+    elif type_name in ("bool", "Mapping[str, object]"):
+        if type_name == "bool" and isinstance(value, str):
             with suppress(ValueError):
                 return yes_or_no(value)
-        if isinstance(value, bool if wanted == "bool" else Mapping):
+        if isinstance(value, bool if type_name == "bool" else Mapping):
             return value
-    elif type(value) is int and abs(value) <= LARGEST:
+    elif type(value) is int and abs(value) <= MAX_JSON_INTEGER:
         return value
     elif isinstance(value, str | float):
         try:
             number = float(value)
-            if abs(number) <= LARGEST and (wanted == "float" or number.is_integer()):
-                return number if wanted == "float" else int(number)
+            if abs(number) <= MAX_JSON_INTEGER and (type_name == "float" or number.is_integer()):
+                return number if type_name == "float" else int(number)
         except ValueError:
             pass
-    kinds = {"str": "text", "int": "a whole number", "float": "a number", "bool": "true or false"}
-    raise ValueError(f"{name} is {kinds.get(wanted, 'a JSON object')}, and not {str(value)[:100]!r}")
+    kinds = {"str": "a string", "int": "an integer", "float": "a number", "bool": "true or false"}
+    raise ValueError(f"{name} must be {kinds.get(type_name, 'a JSON object')}, not {str(value)[:100]!r}")
 
 
-def described(condition: Condition) -> dict[str, Any]:
-    """A fault as it was given, with its id and, if it is one for requests, its hits."""
-    told = {"id": condition.id, "kind": condition.kind} | dict(condition.details)
-    if isinstance(condition, Fault):
-        on = condition.on
-        which = asdict(on.about) | {
+def described(fault: ActiveFault) -> dict[str, Any]:
+    """Return a fault's ID, kind and arguments as JSON, and the hit count of a request fault."""
+    result = {"id": fault.id, "kind": fault.kind} | dict(fault.details)
+    if isinstance(fault, Fault):
+        on = fault.on
+        selection = asdict(on.filter) | {
             "nth": on.nth,
             "times": on.times,
             "probability": on.probability,
             "seed": on.seed,
         }
-        told |= {name: value for name, value in which.items() if value != WHICH[name].default}
-        told["hits"] = condition.hits
-    return told
+        result |= {
+            name: value for name, value in selection.items() if value != SELECTOR_PARAMETERS[name].default
+        }
+        result["hits"] = fault.hits
+    return result
 
 
-def table() -> str:
-    """All kinds, in Markdown."""
-    return "\n".join(_lines()) + "\n"
-
-
-def _lines() -> Iterator[str]:
-    for title, kinds in (("`broker.faults.on(...)`", KINDS), ("`broker.faults`", INCIDENTS)):
-        yield f"| {title} | what happens |\n|---|---|"
-        for name, method in kinds.items():
-            arguments = ", ".join(map(_argument, parameters(method).values()))
-            yield f"| `.{name}({arguments})` | {' '.join((getdoc(method) or '').split())} |"
-        yield ""
+def fault_table(kinds: Mapping[str, Callable[..., Any]]) -> str:
+    """Return a Markdown table of these kinds of faults."""
+    rows = ["| fault | effect |", "|---|---|"]
+    for name, method in kinds.items():
+        arguments = ", ".join(map(_argument, parameters(method).values()))
+        rows.append(f"| `{name}({arguments})` | {' '.join((getdoc(method) or '').split())} |")
+    return "\n".join(rows)
 
 
 def _argument(parameter: Parameter) -> str:
@@ -127,4 +125,4 @@ def _argument(parameter: Parameter) -> str:
 
 
 if __name__ == "__main__":
-    print(table(), end="")
+    print(fault_table(KINDS | INCIDENTS))

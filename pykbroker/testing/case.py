@@ -1,11 +1,4 @@
-"""Kafka for tests of the standard library's unittest, and of whatever builds on it (Django).
-
-class OrderTest(KafkaMixin, TestCase):
-    kafka_settings = {"num.partitions": 3}
-
-    def test_order(self):
-        place_order(self.kafka_broker.bootstrap_servers)
-"""
+"""A broker for test cases of unittest and of frameworks that build on it, such as Django."""
 
 from __future__ import annotations
 
@@ -22,7 +15,12 @@ else:
 
 
 class KafkaMixin(Base):
-    """kafka_broker: one for all tests of the class, cleared for each. kafka_settings: by Kafka's names."""
+    """A mixin for `unittest.TestCase` that provides a broker. List it before `TestCase` in the base classes.
+
+    Attributes:
+        kafka_broker: A `Broker` that all tests of the class share. It is cleared before each test.
+        kafka_settings: Override this class attribute to set broker settings.
+    """
 
     kafka_settings: ClassVar[Mapping[str, object]] = {}
     kafka_broker: ClassVar[Broker]
@@ -31,7 +29,7 @@ class KafkaMixin(Base):
         super().__init_subclass__()
         order = cls.__mro__
         if TestCase in order and order.index(TestCase) < order.index(KafkaMixin):
-            raise TypeError(f"KafkaMixin comes first: class {cls.__name__}(KafkaMixin, TestCase)")
+            raise TypeError(f"KafkaMixin must come first: class {cls.__name__}(KafkaMixin, TestCase)")
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -40,7 +38,8 @@ class KafkaMixin(Base):
         super().setUpClass()
 
     def setUp(self) -> None:
+        """Clear the broker. If you override `setUp` or `setUpClass`, call the inherited method."""
         if not hasattr(self, "kafka_broker"):
-            raise TypeError(f"setUpClass of {type(self).__name__} has to call super().setUpClass()")
+            raise TypeError(f"setUpClass of {type(self).__name__} must call super().setUpClass()")
         self.kafka_broker.clear()
         super().setUp()

@@ -1,9 +1,9 @@
-"""A client for tests and simulations: one connection over any Trio stream, and requests by their names.
+"""A minimal Kafka client for tests and simulations: one connection over any Trio stream.
 
     async with await Client.connect(world.host("c").world.network, "b0", 9092) as client:
-        found = await client.ask("Metadata", topics=None)
+        response = await client.request("Metadata", topics=None)
 
-It knows nothing else: no retries, no metadata, no groups.
+It has no retries, no metadata cache and no group membership.
 """
 
 from __future__ import annotations
@@ -20,50 +20,55 @@ if TYPE_CHECKING:
     from pykbroker.machine.network import Network
 
 BY_NAME = {api.name: api for api in APIS}
-LARGEST_FRAME = 256 * 1024 * 1024
+MAX_FRAME_BYTES = 256 * 1024 * 1024
 
 
 @cache
 def messages(api: str) -> tuple[Any, Any]:
-    """The request's and the response's Message."""
+    """Return the request and response classes of an API."""
     return BY_NAME[api].messages()
 
 
 class Client(trio.abc.AsyncResource):
-    """One connection."""
+    """A connection on which requests are sent by API name."""
 
     def __init__(self, stream: trio.abc.Stream, client_id: str = "test") -> None:
         self._stream = stream
-        self._side = ClientSide(client_id, LARGEST_FRAME)
+        self._side = ClientSide(client_id, MAX_FRAME_BYTES)
 
     @classmethod
     async def connect(cls, network: Network, host: str, port: int, client_id: str = "test") -> Client:
-        """Raises: OSError."""
         return cls(await network.connect(host, port), client_id)
 
-    async def ask(self, api: str, version: int | None = None, **fields: Any) -> Any:
-        """The response. version: the highest that is served, if None; fields: of the request, as in wire/messages.
+    async def request(self, api: str, version: int | None = None, **fields: Any) -> Any:
+        """Send a request with these fields (see wire/messages) and return its response.
 
-        Raises: trio.BrokenResourceError when the connection ends.
+        The default `version` is the highest that pykbroker supports. A closed connection raises
+        trio.BrokenResourceError.
         """
         version = BY_NAME[api].highest if version is None else version
-        await self.tell(api, version, **fields)
-        return await self.answer(api, version)
+        await self.send(api, version, **fields)
+        return await self.receive(api, version)
 
-    async def answer(self, api: str, version: int) -> Any:
-        """The next response, to the first request that `tell` has sent and that has none yet. Raises: as `ask`."""
+    async def receive(self, api: str, version: int) -> Any:
+        """Return the response to the oldest outstanding request from `send`."""
         _, response = messages(api)
-        data: bytes | bytearray = b""  # as more than one may have come together
-        while (answer := self._side.hear(data, response, version)) is None:
+        data: bytes | bytearray = b""  # An earlier read may already contain this response.
+        while (decoded := self._side.hear(data, response, version)) is None:
             data = await self._stream.receive_some()
             if not data:
                 raise trio.BrokenResourceError("the broker has closed the connection")
-        return answer
+        return decoded
 
-    async def tell(self, api: str, version: int, **fields: Any) -> None:
-        """A request whose answer is fetched later, or that gets none, as Produce with acks=0."""
+    async def send(self, api: str, version: int, **fields: Any) -> None:
+        """Send a request without waiting for its response. Produce with acks=0 has none."""
         request, _ = messages(api)
         await self._stream.send_all(self._side.ask(request, version, request(**fields)))
+
+    # The former names.
+    ask = request
+    tell = send
+    answer = receive
 
     async def aclose(self) -> None:
         await self._stream.aclose()

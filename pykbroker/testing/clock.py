@@ -1,12 +1,12 @@
-"""Time that a test moves, and randomness that repeats.
+"""A clock that tests control, with reproducible randomness.
 
-Trio's deadlines and the broker's clock have to go together, so a `VirtualClock` is both: `trio.run(...,
+Trio's deadlines and the broker's clock must advance together, so a `VirtualClock` provides both: `trio.run(...,
 clock=clock.for_trio)`.
 
-`TestClock` is how a test in another thread sees the time of a broker. When `advance` returns, what was due in between
-is done. A jump alone would not do: a member of a group is first missed after its session timeout, and only then begins
-the retention of its offsets. So time goes on in steps, small ones first, and after each the broker works until all its
-tasks wait. It has no worker threads then, or nobody could tell.
+`TestClock` is the view from a test's thread. When its `advance` returns, everything that became due has finished. A
+single jump would not achieve that, because timers start other timers: the retention of a group's offsets begins only
+after its last session has timed out. So time advances in growing steps, and after each step the broker runs until all
+of its tasks wait. That can be detected only because a test broker has no worker threads.
 """
 
 from __future__ import annotations
@@ -19,24 +19,27 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import trio
-from trio._core._mock_clock import MockClock  # trio.testing has both too, and imports pytest: 0.2 s
+
+# trio.testing exports these two as well, but imports pytest (0.2 s).
+from trio._core._mock_clock import MockClock
 from trio._core._run import GLOBAL_RUN_CONTEXT, wait_all_tasks_blocked
 
 from pykbroker.machine.clock import SystemClock
 
-START_MS = 1_700_000_000_000  # 2023-11-14; what a test has in its records lies around it
+START_MS = 1_700_000_000_000  # 2023-11-14. The record timestamps in tests are close to it.
 FIRST_STEP_S = 1.0
-LARGEST_STEP = 1 / 8  # of the whole
-GROWTH = 4  # from step to step
-FOR_EVER_S = 1e9
+MAX_STEP_FRACTION = 1 / 8  # As a fraction of the entire jump.
+STEP_GROWTH = 4
+FOREVER_S = 1e9
 
 
 class JumpingClock(trio.abc.Clock):
-    """Time that stands still while any task can run, and is at the next deadline as soon as none can. at_rest: called before
-    each such jump; it must not raise.
+    """A Trio clock that stands still while any task can run, and otherwise jumps to the next deadline.
 
-    A MockClock does this too, but lets Trio's loop go round twice for each jump, to hear of real sockets first, and asks for
-    the real time whenever it is asked itself. In a simulation that was a quarter of the work.
+    Trio's MockClock does the same, but it runs the loop twice per jump to poll real sockets, and reads the real time at
+    every call. That would be a quarter of a simulation's work.
+
+    `on_idle` is called before each jump, and must not raise.
     """
 
     rate = 0.0
@@ -52,14 +55,14 @@ class JumpingClock(trio.abc.Clock):
         return self._now
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
-        """Trio asks when no task can run."""
+        """Jump to the deadline. Trio calls this when no task can run."""
         self.at_rest()
         if self._now < deadline < math.inf:
             runner = GLOBAL_RUN_CONTEXT.runner
-            if runner.waiting_for_idle or runner.entry_queue.size():  # they come first
-                return FOR_EVER_S
+            if runner.waiting_for_idle or runner.entry_queue.size():  # These must run before the jump.
+                return FOREVER_S
             self._now = deadline
-        return 0 if deadline <= self._now else FOR_EVER_S
+        return 0 if deadline <= self._now else FOREVER_S
 
     def jump(self, seconds: float) -> None:
         if seconds < 0:
@@ -68,14 +71,17 @@ class JumpingClock(trio.abc.Clock):
 
 
 class VirtualClock:
-    """A `Clock` that stands still, runs, or jumps.
+    """A `Clock` that stands still, runs or jumps.
 
-    start_ms: wall clock at the beginning. rate: seconds of it that pass in a real one. jumps: when every task waits,
-    time goes on to the next deadline at once, so that a simulated day takes as long as the work in it.
+    Args:
+        start_ms: The initial wall-clock time.
+        rate: Virtual seconds per real second.
+        jumps: Jump to the next deadline whenever all tasks wait, so that a simulated day takes only as long as its
+            work.
+        io: Tasks may wait for real sockets. Jumps are cheaper without it.
 
-    io: something may wait for real sockets. Without, jumps cost less.
-
-    work_step_ns: while time stands still, work takes so long from each look at `work_ns` to the next.
+    Attributes:
+        work_step_ns: How far `work_ns` advances per call while time stands still.
     """
 
     work_step_ns = 0
@@ -94,11 +100,11 @@ class VirtualClock:
         else:
             self.for_trio = MockClock(rate, 0.0 if jumps else math.inf)
         self._start_ms = start_ms
-        self._dice = random.Random(seed)
+        self._rng = random.Random(seed)
         self._worked_ns = 0
 
     def monotonic_ms(self) -> int:
-        # In whole microseconds first: a deadline in 0.3 s is due at 300 ms, and not at 299.99999.
+        # Round to microseconds first, so that a deadline of 0.3 s is due at 300 ms and not at 299.99999.
         return round(self.for_trio.current_time() * 1_000_000) // 1000
 
     def now_ms(self) -> int:
@@ -111,70 +117,72 @@ class VirtualClock:
         return self._worked_ns
 
     def random_bytes(self, count: int) -> bytes:
-        return self._dice.randbytes(count)
+        return self._rng.randbytes(count)
 
-    def with_dice(self, seed: int | str) -> VirtualClock:
-        """The same time with randomness of its own."""
+    def with_seed(self, seed: int | str) -> VirtualClock:
+        """Return a clock that shares this one's time but has its own random sequence."""
         other = copy(self)
-        other._dice = random.Random(seed)
+        other._rng = random.Random(seed)
         return other
 
+    with_dice = with_seed  # The former name.
+
     def advance(self, seconds: float) -> None:
-        """Moves time on; what is due by then happens next. To be called in the thread in which Trio runs."""
+        """Advance the time without waiting for what becomes due. Call it in Trio's thread."""
         self.for_trio.jump(seconds)
 
     def set(self, now_ms: int) -> None:
-        """Changes the wall clock; deadlines stay where they are."""
+        """Set the wall clock without moving any deadline."""
         self._start_ms = now_ms - self.monotonic_ms()
 
     async def advance_settled(
         self, seconds: float, before: Callable[[float], object] = lambda _seconds: None
     ) -> None:
-        """Moves time on; what is due by then is done when this returns. before: called with the length of each step."""
+        """Advance the time in steps, and wait for everything that becomes due. `before` is called with each step's
+        length.
+        """
         end, step = self.for_trio.current_time() + seconds, FIRST_STEP_S
-        while (left := end - self.for_trio.current_time()) > 0:
+        while (remaining := end - self.for_trio.current_time()) > 0:
             await wait_all_tasks_blocked()
-            before(min(step, left))
-            self.advance(min(step, left))
-            step = min(GROWTH * step, max(LARGEST_STEP * seconds, FIRST_STEP_S))
+            before(min(step, remaining))
+            self.advance(min(step, remaining))
+            step = min(STEP_GROWTH * step, max(MAX_STEP_FRACTION * seconds, FIRST_STEP_S))
         await wait_all_tasks_blocked()
 
 
 class TestClock:
-    """The time of a broker that runs in another thread: the machine's, and what `advance` has added.
+    """The clock of a test broker: `broker.clock`. It runs in real time, plus what `advance` has added."""
 
-    ask: runs an async function on the broker's loop. before: called there with the seconds of each step of a jump.
-    """
-
-    __test__ = False  # nothing for pytest to collect
+    __test__ = False  # Keeps pytest from collecting it.
 
     def __init__(
         self,
         virtual: VirtualClock,
-        ask: Callable[..., Any],
+        call: Callable[..., Any],
         before: Callable[[float], object],
     ) -> None:
         self.virtual = virtual
-        self._ask = ask
+        self._call = call
         self._before = before
 
     def now(self) -> datetime:
-        """In UTC."""
+        """Return the broker's time, in UTC."""
         return datetime.fromtimestamp(self.virtual.now_ms() / 1000, UTC)
 
     def advance(self, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0) -> None:
-        """Time moves on; what is due by then is done when this returns: retention, compaction, expiry of offsets and tokens,
-        timeouts of clients that are gone.
+        """Jump forward, and return when everything that became due has finished.
 
-        Clients that are connected keep the machine's time, and notice nothing: they stay in their groups, and their
-        transactions stay open (connected.py). `faults.expire_session` and `expire_transaction` end those.
+        That includes retention, compaction, the expiry of delegation tokens and unused offsets, and the session and
+        transaction timeouts of clients that have disconnected. Connected clients notice nothing: they keep their group
+        membership and their open transactions. Use `faults.expire_session` and `faults.expire_transaction` to end
+        those.
         """
         __tracebackhide__ = True
-        by = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        if by < timedelta():
-            raise ValueError("time goes forward only")
-        self._ask(self.virtual.advance_settled, by.total_seconds(), self._before)
+        duration = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
+        if duration < timedelta():
+            raise ValueError("the clock can only advance; give a duration that is not negative")
+        self._call(self.virtual.advance_settled, duration.total_seconds(), self._before)
 
     def reset(self) -> None:
-        """The wall clock is the machine's again."""
+        """Set the broker's wall clock back to the machine's time."""
         self.virtual.set(SystemClock().now_ms())

@@ -1,11 +1,4 @@
-"""Several brokers in this process, which follow each other: for tests of what a client does when a leader goes.
-
-    with Cluster(3) as cluster:
-        cluster.kill(cluster.leader("orders"))
-
-Their store is a ZooKeeper of its own, as a cluster has it. Each broker has a thread and a port, and keeps the time of the
-machine: a jump would part it from the others, as if it had slept. For that, use a single one.
-"""
+"""A cluster of brokers in this process, for testing how clients handle a leader failover."""
 
 from __future__ import annotations
 
@@ -25,20 +18,20 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, serve_znodes
 from pykbroker.testing.broker import HOST, IN_MEMORY, PATIENCE_S, Broker
 from pykbroker.testing.clock import VirtualClock
-from pykbroker.testing.contents import but
+from pykbroker.testing.contents import existing_names
 from pykbroker.testing.disk import MemoryDisk
-from pykbroker.testing.faults import Condition
+from pykbroker.testing.faults import ActiveFault
 from pykbroker.testing.given import check_type
 from pykbroker.testing.logins import client_settings, protection
 from pykbroker.testing.loop import Loop
 from pykbroker.testing.threads import InlineThreads
 from zk.operations import CloseSession
 
-LOOK_AGAIN_S = 0.01
+POLL_INTERVAL_S = 0.01
 
 
-class Ensemble:
-    """The store. address: HOST:PORT, for zookeeper.connect."""
+class MemoryZooKeeper:
+    """The cluster's in-memory ZooKeeper server. `address` is the value for zookeeper.connect."""
 
     def __init__(self) -> None:
         clock = VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None)
@@ -57,11 +50,11 @@ class Ensemble:
                 nursery.start_soon(serve_znodes, self._database, port, self._world.clock)
                 ready()
 
-    def forget(self, broker_id: int) -> None:
-        """Its session expires now."""
-        self._loop.ask(self._forget, broker_id)
+    def expire_session(self, broker_id: int) -> None:
+        """Expire a broker's session immediately."""
+        self._loop.call(self._expire_session, broker_id)
 
-    async def _forget(self, broker_id: int) -> None:
+    async def _expire_session(self, broker_id: int) -> None:
         registration = self._database.tree.nodes.get(broker_path(broker_id))
         if registration is not None:
             self._database.submit(CloseSession(), registration.ephemeral_owner)
@@ -70,8 +63,8 @@ class Ensemble:
         self._loop.end(self._scope.cancel)
 
 
-def between_brokers(protocol: str) -> dict[str, str]:
-    """Settings by which brokers reach each other without a login, where clients need one."""
+def inter_broker_settings(protocol: str) -> dict[str, str]:
+    """Return settings that give brokers a PLAINTEXT listener of their own while clients need `protocol`."""
     return {
         "listeners": f"{protocol}://{HOST}:0,BROKERS://{HOST}:0",
         "listener.security.protocol.map": f"{protocol}:{protocol},BROKERS:PLAINTEXT",
@@ -80,9 +73,18 @@ def between_brokers(protocol: str) -> dict[str, str]:
 
 
 class Cluster:
-    """brokers: by their ids, 0 and up. settings: of all of them, by Kafka's names. sasl, tls, users, emulate: as in Broker.
+    """Several brokers in this process that replicate each other's partitions.
 
-    Raises: StartError, TypeError, ValueError.
+    The cluster runs until `stop` is called or its `with` block ends. Topics get up to three replicas by default. Each
+    broker has its own thread and port. Do not advance a broker's clock: to the others it would look as if that broker
+    had been paused. Use a single `Broker` for clock jumps.
+
+    Args:
+        count: The number of brokers.
+        settings: Settings for all brokers. These, `sasl`, `tls`, `users` and `emulate` are as for `Broker`.
+
+    Attributes:
+        brokers: The list of `Broker` objects, indexed by broker ID.
     """
 
     def __init__(
@@ -97,59 +99,63 @@ class Cluster:
     ) -> None:
         check_type(int, count=count)
         if count < 1:
-            raise ValueError("a cluster has one broker or more")
+            raise ValueError(f"a cluster needs at least one broker, not {count}")
         replicas = str(min(count, 3))
         shared = {
             "default.replication.factor": replicas,
             "offsets.topic.replication.factor": replicas,
             "transaction.state.log.replication.factor": replicas,
         }
-        self._protection = protection(sasl, tls, users)
-        if self._protection.protocol != "PLAINTEXT":
-            shared |= between_brokers(self._protection.protocol)
+        self._security = protection(sasl, tls, users)
+        if self._security.protocol != "PLAINTEXT":
+            shared |= inter_broker_settings(self._security.protocol)
         self.brokers: list[Broker] = []
-        self._store = Ensemble()
+        self._store = MemoryZooKeeper()
         try:
             for number in range(count):
                 own = {"broker.id": str(number), "zookeeper.connect": self._store.address}
-                wanted = shared | own | dict(settings or {})
-                self.brokers.append(Broker(wanted, sasl=sasl, tls=tls, users=users, emulate=emulate))
+                merged = shared | own | dict(settings or {})
+                self.brokers.append(Broker(merged, sasl=sasl, tls=tls, users=users, emulate=emulate))
         except BaseException:
             self.stop()
             raise
 
     @property
     def bootstrap_servers(self) -> str:
+        """The comma-separated addresses of all brokers."""
         return ",".join(broker.bootstrap_servers for broker in self.brokers)
 
     def client_settings(self, library: str = "confluent-kafka", *, user: str | None = None) -> dict[str, Any]:
-        """See Broker.client_settings."""
-        return client_settings(self.bootstrap_servers, self._protection, library, user)
+        """Return the settings that a client needs to connect. See `Broker.client_settings`."""
+        return client_settings(self.bootstrap_servers, self._security, library, user)
 
     def leader(self, topic: str, partition: int = 0, timeout: float = PATIENCE_S) -> Broker:
-        """The broker that leads it, as soon as one that runs does. Raises: TimeoutError."""
+        """Wait until a running broker leads the partition, and return that broker, or raise TimeoutError."""
         __tracebackhide__ = True
-        for _ in range(round(timeout / LOOK_AGAIN_S)):
+        for _ in range(round(timeout / POLL_INTERVAL_S)):
             for broker in self.brokers:
-                leader = broker.leader_of(topic, partition) if broker.is_running else None
+                leader = broker.leader_id(topic, partition) if broker.is_running else None
                 if leader is not None and self.brokers[leader].is_running:
                     return self.brokers[leader]
-            time.sleep(LOOK_AGAIN_S)
-        there = next((broker.topics for broker in self.brokers if broker.is_running), {})
-        why = "" if topic in there else f": there is no such topic{but(there)}"
-        raise TimeoutError(f"nobody leads {topic}-{partition} after {timeout:g} s{why}")
+            time.sleep(POLL_INTERVAL_S)
+        topics = next((broker.topics for broker in self.brokers if broker.is_running), {})
+        reason = "" if topic in topics else f": there is no such topic{existing_names(topics)}"
+        raise TimeoutError(f"{topic}-{partition} has no leader after {timeout:g} s{reason}")
 
-    def kill(self, broker: Broker) -> Condition:
-        """As kill -9, and the others notice at once. It starts again when what is returned is removed."""
+    def kill(self, broker: Broker) -> ActiveFault:
+        """Kill a broker as `kill -9` would. The others elect new leaders immediately, without a session timeout.
+
+        Removing the returned fault starts the broker again.
+        """
         down = broker.faults.down()
-        self._store.forget(self.brokers.index(broker))
+        self._store.expire_session(self.brokers.index(broker))
         return down
 
     def stop(self) -> None:
-        """All of them, cleanly."""
+        """Shut all brokers down cleanly."""
         log = get_logger("pykbroker")
         level = log.level
-        # Each warns that the one before is gone, and the report of a failed test would show it.
+        # Each broker would warn that the previous one is gone, which would clutter the report of a failed test.
         log.setLevel(logging.ERROR)
         try:
             for broker in self.brokers:

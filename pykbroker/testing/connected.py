@@ -1,10 +1,12 @@
-"""Clients that are there while a test moves the time on, and to which that is to mean nothing.
+"""Shields connected clients from a test's clock jumps.
 
-What is due by then happens: retention, expiry, what clients are gone for. But a program that runs could give no sign of life
-in those days, and a broker that held it against it would throw it out of its group. So whatever waits for such a client is
-due later by as much as the time jumps: its sessions, its part in a rebalance, its transactions, the records that it holds.
+A jump triggers everything that becomes due: retention, expiry, and the timeouts of clients that are gone. A running
+program, however, cannot send heartbeats for the skipped days, and would be removed from its group. So every deadline
+that waits for a connected client is postponed by the length of the jump: its sessions, its part in a rebalance, its
+transactions and its record locks.
 
-A client is there until it has ended the connection by which it spoke last. Where the broker has ended that, it comes back.
+A client counts as connected until it closes the connection that it used last. If the broker closed that connection, the
+client is expected to reconnect.
 """
 
 from __future__ import annotations
@@ -23,84 +25,86 @@ if TYPE_CHECKING:
     OnClose = Callable[[Connection], None] | None
     Name = tuple[str, ...]
 
-MOST_NAMES = 10_000  # of those that have spoken last
+MAX_TRACKED_CLIENTS = 10_000  # The least recently active are dropped.
 
-SPOKEN_BY = {
+SENDER_FIELDS = {
     **dict.fromkeys(("JoinGroup", "SyncGroup", "Heartbeat", "OffsetCommit"), ("group_id", "member_id")),
     **dict.fromkeys(("ConsumerGroupHeartbeat", "ShareGroupHeartbeat"), ("group_id", "member_id")),
     "StreamsGroupHeartbeat": ("group_id", "member_id"),
     **dict.fromkeys(("InitProducerId", "AddOffsetsToTxn", "EndTxn", "Produce"), ("transactional_id",)),
     "AddPartitionsToTxn": ("v3_and_below_transactional_id",),
 }
-"""Requests that come from a member or a transactional producer, and the fields that say from which."""
+"""The APIs of group members and transactional producers, with the fields that identify the sender."""
 
 
 class Connected:
-    """Members of groups and transactional ids whose clients are there."""
+    """Tracks which group members and transactional IDs have a connected client."""
 
     def __init__(self) -> None:
-        self._speaking: dict[Name, Connection | None] = {}  # None: the client has gone
+        self._connections: dict[Name, Connection | None] = {}  # None: the client has disconnected.
         self._watched: set[Connection] = set()
 
-    def around(self, bound: Bound) -> Callable[[Context, Any], Any]:
-        """See api.dispatch.Around."""
-        handle, fields = bound.handle, SPOKEN_BY.get(bound.api.name)
+    def wrap_handler(self, bound: Bound) -> Callable[[Context, Any], Any]:
+        """Return the API's handler, wrapped so that it records the sender's connection."""
+        handle, fields = bound.handle, SENDER_FIELDS.get(bound.api.name)
         if fields is None:
             return handle
 
-        def noted(ctx: Context, request: Any) -> Any:
+        def handle_and_track(ctx: Context, request: Any) -> Any:
             name = tuple(getattr(request, field) for field in fields)
-            if name != (None,):  # a producer without transactions
-                self._note(name, ctx.connection)
+            if name != (None,):  # Otherwise it is a producer without transactions.
+                self._track(name, ctx.connection)
             return handle(ctx, request)
 
-        return noted
+        return handle_and_track
 
-    def _note(self, name: Name, connection: Connection) -> None:
-        self._speaking.pop(name, None)
-        self._speaking[name] = connection
-        if len(self._speaking) > MOST_NAMES:
-            del self._speaking[next(iter(self._speaking))]
+    def _track(self, name: Name, connection: Connection) -> None:
+        self._connections.pop(name, None)
+        self._connections[name] = connection
+        if len(self._connections) > MAX_TRACKED_CLIENTS:
+            del self._connections[next(iter(self._connections))]
         if connection not in self._watched:
             self._watched.add(connection)
-            connection.on_close = partial(self._closed, connection.on_close)
+            connection.on_close = partial(self._on_close, connection.on_close)
 
-    def _closed(self, others: OnClose, connection: Connection) -> None:
-        if others is not None:
-            others(connection)
+    def _on_close(self, previous_callback: OnClose, connection: Connection) -> None:
+        if previous_callback is not None:
+            previous_callback(connection)
         self._watched.discard(connection)
-        if connection.ended:  # by the client: it is closed only now
-            for name, speaks in self._speaking.items():
-                if speaks is connection:
-                    self._speaking[name] = None
+        if connection.ended:  # The client closed it, and not the broker.
+            for name, current in self._connections.items():
+                if current is connection:
+                    self._connections[name] = None
 
     def postpone(self, server: Server, seconds: float) -> None:
-        """To be called when the broker's time is about to jump by so much."""
-        server.groups.postpone(seconds, self._is_waited_for)
-        server.transactions.postpone(seconds, self._is_waited_for)
+        """Postpone the deadlines of connected clients. Call it just before the clock jumps by `seconds`."""
+        server.groups.postpone(seconds, self._should_postpone)
+        server.transactions.postpone(seconds, self._should_postpone)
         if server._sharing is not None:
             server._sharing.leader.postpone(seconds)
         milliseconds = round(seconds * 1000)
         machines: Iterable[Any] = server.transactions.loaded_machines()
         for transactions in [machine.transactions for machine in machines]:
-            for name, each in transactions.items():  # which are forgotten when they were not used for a week
-                if self._speaking.get((name,)) is not None:
+            for name, each in transactions.items():  # Transactional IDs expire after a week without use.
+                if self._connections.get((name,)) is not None:
                     transactions[name] = each._replace(updated_ms=each.updated_ms + milliseconds)
         for listener in server.ports.listeners:
             for connection in listener.connections:
                 connection.last_active_ms += milliseconds
-                if hasattr(connection.service, "postpone"):  # a login that has an end
+                if hasattr(connection.service, "postpone"):  # A SASL session with a limited lifetime.
                     connection.service.postpone(milliseconds)
 
-    def _is_waited_for(self, command: Any) -> bool:
-        """Whether the command of a coordinator's timer says that one of these clients is late."""
+    def _should_postpone(self, command: Any) -> bool:
+        """Return whether a coordinator's timer command is a timeout of a connected client."""
         if hasattr(command, "transactional_id"):
-            return self._speaking.get((command.transactional_id,)) is not None
+            return self._connections.get((command.transactional_id,)) is not None
         if not hasattr(command, "group_id"):
             return False
-        from pykbroker.core.groups.commands import SessionExpired  # which is there by now
+        from pykbroker.core.groups.commands import SessionExpired  # Already loaded, because a group exists.
 
         if not isinstance(command, SessionExpired):
-            return True  # who has gone holds up its group for no longer than its session
-        joining = self._speaking.get((command.group_id, ""))  # it may not have said its id yet
-        return self._speaking.get((command.group_id, command.member_id), joining) is not None
+            return True  # A member that is gone blocks its group only until its session expires.
+        joining = self._connections.get(
+            (command.group_id, "")
+        )  # A joining member may not have sent its ID yet.
+        return self._connections.get((command.group_id, command.member_id), joining) is not None

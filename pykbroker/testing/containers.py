@@ -56,10 +56,12 @@ class _Container:
         return self
 
     def with_envs(self, **variables: object) -> Self:
+        """Set several environment variables."""
         self.env |= {name: str(value) for name, value in variables.items()}
         return self
 
     def with_env_file(self, env_file: Path) -> Self:
+        """Set the environment variables of a file."""
         return self.with_envs(**read_env_file(os.fspath(env_file), "with_env_file", os.environ))
 
     def with_exposed_ports(self, *ports: int | str) -> Self:
@@ -135,6 +137,7 @@ class _Container:
         return self._stack.brokers[self._name]
 
     def get_container_host_ip(self) -> str:
+        """Return "localhost"."""
         return "localhost"
 
     def get_exposed_port(self, port: int | str) -> int:
@@ -200,7 +203,10 @@ class KafkaContainer(_Container):
 
 
 class RedpandaContainer(_Container):
-    """Replaces testcontainers' RedpandaContainer: a broker and a schema registry. See KafkaContainer for the arguments."""
+    """Replaces testcontainers' RedpandaContainer: a broker and a schema registry.
+
+    It takes the `**kwargs` of KafkaContainer, and has its methods except for `with_kraft` and `with_cluster_id`.
+    """
 
     redpanda_port = 9092
     schema_registry_port = 8081

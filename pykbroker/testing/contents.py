@@ -1,7 +1,7 @@
-"""What a test sees of a broker from within, and puts into it: topics, groups and records, past all clients.
+"""Reads and changes a test broker's topics, groups and records without a client.
 
-These functions run on the broker's own loop and ask its services as the handlers of requests do. So they need no
-connection, and no fault that a test has set up for its clients stands in their way.
+These functions run on the broker's event loop and call its services as request handlers do. So they need no connection,
+and injected request faults do not affect them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
 from pykbroker.log.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED, READ_UNCOMMITTED, PartitionRead
-from pykbroker.testing.lives import IsDown, Lives
+from pykbroker.testing.supervisor import BrokerDownError, Supervisor
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches
 from wire.records.record import Header, Record, build_batch
@@ -38,34 +38,45 @@ if TYPE_CHECKING:
 
     AnyGroup = GroupDescription | ConsumerGroupDescription | ShareGroupDescription | StreamsGroupDescription
 
-READ_BYTES = 1024 * 1024  # at once
+READ_BYTES = 1024 * 1024
 LOOK_AGAIN_S = 0.002
-MOST_NAMES = 10  # in an error
-VISIT_MS = 60_000  # timeout of who comes only to end something
+MAX_HINT_NAMES = 10
+VISIT_MS = 60_000  # For members and producers that faults create.
 
-Data = str | bytes | None  # text is written as UTF-8
+Data = str | bytes | None  # Strings are encoded as UTF-8.
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 
 
 class Topic(NamedTuple):
-    """config: what is set on the topic itself."""
+    """A topic, as returned by `Broker.topics`.
+
+    Attributes:
+        name: The topic's name.
+        partitions: The number of partitions.
+        config: The settings that are set on the topic itself.
+    """
 
     name: str
     partitions: int
     config: Mapping[str, str]
 
 
-class Shared(NamedTuple):
-    """A partition of a share group. start: all before it is done. done: how many records are after it."""
+class ShareProgress(NamedTuple):
+    """A share group's progress in a partition. All offsets before `start` are complete, and so are `done` later records."""
 
     start: int
     done: int
 
 
 class Group(NamedTuple):
-    """A consumer group. state: Kafka's name ("Stable", "Empty" ...). members: their client ids.
+    """A consumer group, as returned by `Broker.groups`.
 
-    offsets: what is committed, by topic and partition; of a share group where it stands, as far as it has begun.
+    Attributes:
+        name: The group ID.
+        state: Kafka's name of the state, such as "Stable" or "Empty".
+        members: The client IDs of the members.
+        offsets: The committed offsets by (topic, partition). For a share group, the start offsets of the partitions
+            that it has begun to read.
     """
 
     name: str
@@ -75,7 +86,14 @@ class Group(NamedTuple):
 
 
 class StoredRecord(NamedTuple):
-    """A record where it stands. timestamp_ms: since 1970. key, value: None for null."""
+    """A record, as returned by `Broker.records`.
+
+    Attributes:
+        topic, partition, offset: The record's position.
+        timestamp_ms: Milliseconds since the Unix epoch.
+        key, value: Bytes, or None for null.
+        headers: A tuple of (name, value) pairs.
+    """
 
     topic: str
     partition: int
@@ -87,7 +105,7 @@ class StoredRecord(NamedTuple):
 
 
 async def topics(server: Server) -> dict[str, Topic]:
-    """All but the broker's own."""
+    """Return all topics except the internal ones."""
     return {
         name: Topic(name, len(topic.partitions), dict(topic.config))
         for name, topic in sorted(server.metadata.image.topics.items())
@@ -96,14 +114,12 @@ async def topics(server: Server) -> dict[str, Topic]:
 
 
 async def create_topic(server: Server, name: str, partitions: int, config: Mapping[str, str]) -> None:
-    """Raises: ApiError."""
     (result,) = await server.controller.topics.create([NewTopic(name, partitions, config=dict(config))])
     if isinstance(result, ApiError):
         raise result
 
 
 async def delete_topic(server: Server, name: str) -> None:
-    """Raises: ApiError."""
     (error,) = await server.controller.topics.delete([name])
     if error is not None:
         raise error
@@ -113,23 +129,26 @@ async def groups(server: Server) -> dict[str, Group]:
     from pykbroker.core.groups.commands import FetchOffsets, ListGroups
     from pykbroker.core.groups.share.commands import ShareGroupDescription
 
-    found = {}
+    result = {}
     for listed in await server.groups.submit_to_all(ListGroups()):
         for name in sorted(group.group_id for group in listed):
             described = await described_group(server, name)
             if described is not None:
                 if isinstance(described, ShareGroupDescription):
-                    offsets = {place: each.start for place, each in (await shared(server, name)).items()}
+                    offsets = {
+                        topic_partition: each.start
+                        for topic_partition, each in (await share_progress(server, name)).items()
+                    }
                 else:
                     committed = await server.groups.submit(name, FetchOffsets(name, None))
                     offsets = {(each.topic, each.partition): each.offset for each in committed}
                 clients = tuple(sorted(member.client_id for member in described.members))
-                found[name] = Group(name, described.state, clients, offsets)
-    return found
+                result[name] = Group(name, described.state, clients, offsets)
+    return result
 
 
 async def described_group(server: Server, name: str) -> AnyGroup | None:
-    """Of any of these protocols; None if there is no such group."""
+    """Describe a group of any type, or return None if it does not exist."""
     from pykbroker.core.groups.commands import DescribeGroup
     from pykbroker.core.groups.consumer.commands import DescribeConsumerGroup
     from pykbroker.core.groups.share.commands import DescribeShareGroup
@@ -137,15 +156,15 @@ async def described_group(server: Server, name: str) -> AnyGroup | None:
 
     if (classic := await server.groups.submit(name, DescribeGroup(name))) is not None:
         return classic
-    if (newer := await server.groups.submit(name, DescribeConsumerGroup(name))) is not None:
-        return newer
+    if (consumer := await server.groups.submit(name, DescribeConsumerGroup(name))) is not None:
+        return consumer
     if (sharing := await server.groups.submit(name, DescribeShareGroup(name))) is not None:
         return sharing
     return await server.groups.submit(name, DescribeStreamsGroup(name))
 
 
-async def shared(server: Server, name: str) -> dict[tuple[str, int], Shared]:
-    """Where a share group stands, in those partitions with which it has begun."""
+async def share_progress(server: Server, name: str) -> dict[tuple[str, int], ShareProgress]:
+    """Return a share group's progress in each partition that it has begun to read."""
     from pykbroker.core.groups.share.commands import SharedPartitions
     from pykbroker.core.share_state.commands import Summarize
     from pykbroker.core.share_state.records import ShareKey
@@ -157,17 +176,18 @@ async def shared(server: Server, name: str) -> dict[tuple[str, int], Shared]:
         for index in partitions
         if topic_id in names
     ]
-    found = {}
-    answers = await server.sharing.states.ask([Summarize(key) for key in keys])
-    for key, written in zip(keys, answers, strict=True):
-        here = server.sharing.leader.opened(key)  # knows more than what is written
-        stands = Shared(written.start_offset, written.done) if here is None else Shared(here.start, here.done)
-        if stands.start >= 0:
-            found[names[key.topic_id], key.partition] = stands
-    return found
-
-
-# -- records -------------------------------------------------------------------------------------------------------------
+    result = {}
+    summaries = await server.sharing.states.ask([Summarize(key) for key in keys])
+    for key, persisted in zip(keys, summaries, strict=True):
+        in_memory = server.sharing.leader.opened(key)  # It is more recent than the persisted state.
+        progress = (
+            ShareProgress(persisted.start_offset, persisted.done)
+            if in_memory is None
+            else ShareProgress(in_memory.start, in_memory.done)
+        )
+        if progress.start >= 0:
+            result[names[key.topic_id], key.partition] = progress
+    return result
 
 
 async def produce(
@@ -179,8 +199,8 @@ async def produce(
     partition: int,
     timestamp_ms: int | None,
 ) -> int:
-    """Appends them as one batch; the offset of the first. A topic that is missing is created. Raises: ApiError."""
-    if is_internal(topic):  # the broker would not know what stands there, or could not read it
+    """Append the values as one batch, creating the topic if necessary, and return the first offset."""
+    if is_internal(topic):  # The coordinators would not see such records, or could not parse them.
         raise ApiError(
             ErrorCode.INVALID_TOPIC_EXCEPTION, f"{topic} is internal: only the broker writes to it"
         )
@@ -194,45 +214,40 @@ async def produce(
 
 
 def as_bytes(data: Data) -> bytes | None:
-    """Raises: TypeError."""
     if isinstance(data, str):
         return data.encode()
     if data is None or isinstance(data, bytes | bytearray | memoryview):
         return data if data is None else bytes(data)
     __tracebackhide__ = True
     raise TypeError(
-        f"a record takes bytes, str or None, and not {type(data).__name__}: give json.dumps(...) of it"
+        f"a record takes bytes, str or None, not {type(data).__name__}; serialize it, for example with json.dumps"
     )
 
 
 def as_headers(headers: Headers) -> tuple[Header, ...]:
-    """Raises: TypeError."""
     __tracebackhide__ = True
     pairs = [*headers.items()] if isinstance(headers, Mapping) else [*headers]
     if not all(isinstance(pair, tuple | list) and len(pair) == 2 and type(pair[0]) is str for pair in pairs):
-        raise TypeError(f'headers are a dict, or pairs as ("source", "shop"), and not {headers!r}')
+        raise TypeError(f'headers must be a dict or pairs such as ("source", "shop"), not {headers!r}')
     return tuple((name, as_bytes(value)) for name, value in pairs)
 
 
 async def records(server: Server, topic: str, uncommitted: bool) -> list[StoredRecord]:
-    """Those that a consumer finds, by partition and offset; none if there is no such topic.
-
-    uncommitted: also those of transactions that are open or were aborted.
-    """
+    """Return the records that a consumer would read, by partition and offset. A missing topic has none."""
     image = server.metadata.image.topics.get(topic)
-    found: list[StoredRecord] = []
+    result: list[StoredRecord] = []
     for each in () if image is None else image.partitions:
         partition = server.replicas.partition(topic, each.index)
         isolation = READ_UNCOMMITTED if uncommitted else READ_COMMITTED
-        found.extend(
+        result.extend(
             StoredRecord(topic, each.index, offset, timestamp_ms, key, value, tuple(headers))
             for offset, timestamp_ms, key, value, headers in read_all(partition, isolation)
         )
-    return found
+    return result
 
 
 def read_all(partition: Partition, isolation: int, offset: int = 0) -> Iterator[Record]:
-    """From an offset on."""
+    """Yield the records from `offset` on."""
     offset = max(offset, partition.log_start_offset)
     while True:
         read = partition.read(offset, READ_BYTES, isolation)
@@ -241,110 +256,109 @@ def read_all(partition: Partition, isolation: int, offset: int = 0) -> Iterator[
         for record in visible(read):
             if record.offset >= offset:
                 yield record
-        for _, header in iterate_batches(bytes_of(read)):
+        for _, header in iterate_batches(records_bytes(read)):
             offset = header.next_offset
 
 
 def visible(read: PartitionRead) -> Iterator[Record]:
-    """As a consumer sees them."""
-    return visible_records(bytes_of(read), read.aborted)
+    """Yield a read's records without control records and aborted transactions."""
+    return visible_records(records_bytes(read), read.aborted)
 
 
-def bytes_of(read: PartitionRead) -> bytes:
-    assert isinstance(read.records, bytes), "nothing was to be pointed to"
+def records_bytes(read: PartitionRead) -> bytes:
+    assert isinstance(read.records, bytes), "no file region was requested"
     return read.records
 
 
-# -- waiting -------------------------------------------------------------------------------------------------------------
-
-
-async def wait_records(lives: Lives, topic: str, count: int, uncommitted: bool) -> list[StoredRecord]:
-    """All records of the topic, as soon as there are `count`. The broker may be restarted meanwhile. Deadlines belong to the
-    caller."""
+async def wait_records(
+    supervisor: Supervisor, topic: str, count: int, uncommitted: bool
+) -> list[StoredRecord]:
+    """Return all records of a topic once it has `count`. This survives a broker restart, and the caller sets the
+    deadline.
+    """
     while True:
-        partitions = [each for each in lives.server.replicas if each.topic == topic]
+        partitions = [each for each in supervisor.server.replicas if each.topic == topic]
         if sum(each.high_watermark - each.log_start_offset for each in partitions) >= count:
-            with suppress(IsDown):
-                found = await lives.ask(records, topic, uncommitted)
-                if len(found) >= count:
-                    return found
+            with suppress(BrokerDownError):
+                result = await supervisor.call(records, topic, uncommitted)
+                if len(result) >= count:
+                    return result
         await trio.sleep(LOOK_AGAIN_S)
 
 
-async def wait_consumed(lives: Lives, group: str, topic: str) -> None:
-    """Until the group has committed all that is in the topic, or is done with it. As `wait_records`."""
+async def wait_consumed(supervisor: Supervisor, group: str, topic: str) -> None:
+    """Wait until the group's lag on the topic is 0. This survives a broker restart, and the caller sets the deadline."""
     while True:
-        with suppress(IsDown):
-            if await lives.ask(lag, group, topic) == 0:
+        with suppress(BrokerDownError):
+            if await supervisor.call(lag, group, topic) == 0:
                 return
         await trio.sleep(LOOK_AGAIN_S)
 
 
 async def why_not_consumed(server: Server, group: str, topic: str) -> str:
     if topic not in server.metadata.image.topics:
-        return f"there is no such topic{but(await topics(server))}"
+        return f"there is no such topic{existing_names(await topics(server))}"
     if group not in (known := await groups(server)):
-        return f"there is no such group{but(known)}"
+        return f"there is no such group{existing_names(known)}"
     return f"{await lag(server, group, topic)} offsets are not committed"
 
 
-def but(names: Iterable[str]) -> str:
-    """What there is, for whoever misspelt a name."""
-    first = [*islice(names, MOST_NAMES)]
-    return f" (but {', '.join(first)})" if first else ""
+def existing_names(names: Iterable[str]) -> str:
+    """Return a hint that lists the existing names, in case of a typo."""
+    first = [*islice(names, MAX_HINT_NAMES)]
+    return f" (existing: {', '.join(first)})" if first else ""
 
 
 async def lag(server: Server, group: str, topic: str) -> int | None:
-    """How many offsets of the topic the group has yet to commit; None if there is no such topic or no coordinator.
+    """Return how many offsets of a topic the group has not committed, or None if the topic or the coordinator is
+    missing.
 
-    What no consumer sees, as the marker at the end of a transaction, is not waited for.
+    Offsets that no consumer sees, such as a trailing transaction marker, do not keep the lag above 0.
     """
     from pykbroker.core.groups.commands import FetchOffsets
 
     partitions = [each for each in server.replicas if each.topic == topic]
     if not partitions:
         return None
-    wanted = ((topic, tuple(each.index for each in partitions)),)
+    requested = ((topic, tuple(each.index for each in partitions)),)
     try:
-        committed = await server.groups.submit(group, FetchOffsets(group, wanted))
-        done = await shared(server, group)
+        committed = await server.groups.submit(group, FetchOffsets(group, requested))
+        done = await share_progress(server, group)
     except ApiError as error:
         if error.code.retriable:
             return None
         raise
-    behind = 0
+    total_lag = 0
     for each, row in zip(partitions, committed, strict=True):
-        start, ahead = row.offset, 0
+        start, completed_ahead = row.offset, 0
         if (topic, each.index) in done:
-            start, ahead = done[topic, each.index]
-        left = each.last_stable_offset - max(start, each.log_start_offset) - max(ahead, 0)
+            start, completed_ahead = done[topic, each.index]
+        left = each.last_stable_offset - max(start, each.log_start_offset) - max(completed_ahead, 0)
         if left > 0 and next(read_all(each, READ_COMMITTED, start), None) is not None:
-            behind += left
-    return behind
+            total_lag += left
+    return total_lag
 
 
-# -- cleaning ------------------------------------------------------------------------------------------------------------
+async def clear(server: Server, initial_configs: Mapping[str, Mapping[str, str]]) -> None:
+    """Delete all topics, groups, ACLs and dynamic settings, abort open transactions, and recreate the startup topics.
 
-
-async def clear(server: Server, first_settings: Mapping[str, Mapping[str, str]]) -> None:
-    """No topics but those of pykbroker.create.topics, and no groups, open transactions, access control lists or changed
-    settings: they stand in topics of their own, and in znodes.
-    Users and quotas are those of first_settings, by the entities' paths.
-
-    Transactional ids stay, for the programs that have them (programs.py).
+    Groups disappear with their internal topic. Users and quotas are reset to `initial_configs`, which is keyed by
+    entity path. Transactional IDs stay, because running programs may still use them (stale_clients.py).
     """
     image = server.metadata.image
     if TRANSACTION_STATE_TOPIC in image.topics:
         await abort_transactions(server)
-    doomed = [name for name in image.topics if name != TRANSACTION_STATE_TOPIC]
-    for error in await server.controller.topics.delete(doomed):
+    names = [name for name in image.topics if name != TRANSACTION_STATE_TOPIC]
+    for error in await server.controller.topics.delete(names):
         if error is not None and error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise error
-    if image.configs != first_settings:
-        await forget_settings(server)
-        for entity in image.configs.keys() | first_settings.keys():
+    if image.configs != initial_configs:
+        await delete_dynamic_configs(server)
+        for entity in image.configs.keys() | initial_configs.keys():
             if entity.startswith(("users/", "clients/", "ips/")):
-                await server.controller.configs.change(entity, partial(as_at_first, first_settings, entity))
+                await server.controller.configs.change(
+                    entity, partial(initial_config, initial_configs, entity)
+                )
     if server.authorizer is not None and len(server.authorizer.acls):
         from pykbroker.core.security.acls import Filter
 
@@ -353,10 +367,10 @@ async def clear(server: Server, first_settings: Mapping[str, Mapping[str, str]])
         await server.controller.topic_auto_creation.create_anywhere(server.first_topics)
 
 
-def as_at_first(
-    first_settings: Mapping[str, Mapping[str, str]], entity: str, _: Mapping[str, str]
+def initial_config(
+    initial_configs: Mapping[str, Mapping[str, str]], entity: str, _: Mapping[str, str]
 ) -> Mapping[str, str]:
-    return first_settings.get(entity, {})
+    return initial_configs.get(entity, {})
 
 
 async def abort_transactions(server: Server) -> None:
@@ -370,7 +384,7 @@ async def abort_transactions(server: Server) -> None:
 
 
 async def fence_producer(server: Server, transactional_id: str) -> None:
-    """As another producer with its id does it. Raises: ApiError."""
+    """Fence a producer as a new one with the same transactional ID would."""
     from pykbroker.core.transactions.commands import Begin
 
     while True:
@@ -379,17 +393,17 @@ async def fence_producer(server: Server, transactional_id: str) -> None:
             return
         if not result.error.retriable:
             raise ApiError(result.error)
-        await trio.sleep(0.001)  # the transaction of the one before is being aborted
+        await trio.sleep(0.001)  # The previous producer's transaction is being aborted.
 
 
-async def forget_settings(server: Server) -> None:
-    """What AlterConfigs has set on brokers and groups."""
+async def delete_dynamic_configs(server: Server) -> None:
+    """Delete the dynamic settings of brokers, groups and client metrics."""
 
     kinds = {"brokers": Resource.BROKER, "groups": Resource.GROUP, "client-metrics": Resource.CLIENT_METRICS}
-    found = [entity.partition("/") for entity in server.metadata.image.configs]
+    result = [entity.partition("/") for entity in server.metadata.image.configs]
     changes = [
         Alteration(kinds[kind], "" if name == DEFAULT_ENTITY else desanitize(name), (), incremental=False)
-        for kind, _, name in found
+        for kind, _, name in result
         if kind in kinds
     ]
     for error in await server.controller.configs.alter(changes):

@@ -1,4 +1,4 @@
-"""Records with their keys and values as their schemas say, for `broker.records(topic, decoded=True)`."""
+"""Decodes keys and values with their schemas, for `broker.records(topic, decoded=True)`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class DecodedRecord(NamedTuple):
-    """As StoredRecord. key, value: as JSON has them, {"id": 7}; what names no schema is text, or {"base64": "..."}."""
+    """Like `StoredRecord`, but `key` and `value` are decoded with their schemas into JSON values, such as `{"id": 7}`.
+
+    Data without a schema becomes a string, or `{"base64": "..."}` if it is not UTF-8.
+    """
 
     topic: str
     partition: int
@@ -28,12 +31,12 @@ class DecodedRecord(NamedTuple):
     headers: tuple[Header, ...]
 
 
-def decoded_records(records: Iterable[StoredRecord], url: str, protection: Protection) -> list[DecodedRecord]:
-    """url, protection: of the schema registry. Raises: ValueError."""
+def decoded_records(records: Iterable[StoredRecord], url: str, security: Protection) -> list[DecodedRecord]:
+    """Decode records with the schema registry at `url`. A ValueError names the record that cannot be decoded."""
     __tracebackhide__ = True
-    trust = ssl.create_default_context(cafile=certificates().ca) if protection.tls else None
+    trust = ssl.create_default_context(cafile=certificates().ca) if security.tls else None
     source = SchemaSource(url, trust)
-    found = []
+    decoded = []
     for record in records:
         parts = {}
         for part, data in (("key", record.key), ("value", record.value)):
@@ -42,5 +45,5 @@ def decoded_records(records: Iterable[StoredRecord], url: str, protection: Prote
                 where = f"the {part} of {record.topic}-{record.partition} at offset {record.offset}"
                 raise ValueError(f"{where} cannot be decoded: schema {result.schema_id}: {result.error}")
             parts[part] = result.value
-        found.append(DecodedRecord(*record)._replace(**parts))
-    return found
+        decoded.append(DecodedRecord(*record)._replace(**parts))
+    return decoded

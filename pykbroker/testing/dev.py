@@ -108,23 +108,23 @@ def run(plan: DevPlan, open_console: Callable[[Broker, FurtherBrokers | None], s
     with awaited_end() as exit_codes, ExitStack() as stack:
         port = DEFAULT_PORT if plan.port is None else plan.port
         broker = stack.enter_context(Broker(settings, port=port, data_dir=plan.data_dir))
-        further, endpoints = None, ""
+        pool, endpoints = None, ""
         if plan.schema_registry is not None:
             host, port = address_of(plan.schema_registry, host=HOST)
             broker.open_schema_registry(port, host or HOST)
             endpoints = f"; schema registry at {broker.schema_registry_url}"
         if plan.control is not None:
-            from pykbroker.testing.control import Control  # the HTTP server is slow to import
+            from pykbroker.testing.control import ControlPort  # the HTTP server is slow to import
 
             host, port = address_of(plan.control, host=HOST)
-            control = stack.enter_context(Control(broker, port, host))
-            further = control.further
+            control = stack.enter_context(ControlPort(broker, port, host))
+            pool = control.pool
             endpoints += f"; faults, requests and time at {control.url}"
         # Programs parse this line, so its existing parts must not change.
         line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {plan.data_dir or 'memory'}"
         if [each.name for each in broker.listeners] != ["PLAINTEXT"]:
             line += f"; listeners {', '.join(map(str, broker.listeners))}"
-        line += f"; console in the browser at {open_console(broker, further)}{endpoints}"
+        line += f"; console in the browser at {open_console(broker, pool)}{endpoints}"
         gc.freeze()
         gc.enable()
         say(line)

@@ -1,12 +1,11 @@
-"""A disk in memory that fills up, fails, and forgets what was not synced when its machine stops.
+"""An in-memory disk that can fill up, fail, and lose unsynced data in a crash.
 
-What a crash leaves: of each file what was fsynced, and some first part of the writes since, the last of them torn at
-any byte. Names (new, renamed and removed files) come back as they were at some moment since the last
-`sync_directory`: journaling file systems keep the order of these, and nothing else.
+After a crash, each file has its fsynced content plus a prefix of the later writes, the last of which may be torn at any
+byte. Directory entries are as they were at some moment since the last `sync_directory`, because journaling file systems
+preserve the order of those changes and nothing else.
 
-To go back from what is there, a file remembers what each write since the last fsync has overwritten. The oldest of
-these are forgotten after a while, as a kernel writes back in the end; so a file that nobody syncs takes no more
-memory than its bytes.
+To roll back, a file keeps an undo log of the writes since its last fsync. The oldest entries are dropped, just as a
+kernel eventually writes data back, so the log of a file that is never synced does not grow without limit.
 """
 
 from __future__ import annotations
@@ -23,19 +22,20 @@ from pykbroker.machine.files import Buffer, readable, replace_whole
 from pykbroker.testing.clock import START_MS
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
-NO_BOUND = 1 << 50  # bytes of a disk that never fills up
-REMEMBERED = 1_000  # writes to one file that a crash may undo
+UNLIMITED_BYTES = 1 << 50  # The size that a disk without a capacity reports.
+REMEMBERED = 1_000  # Per file.
 
 
 def failure(number: int, path: str | None = None) -> OSError:
-    """What the operating system would raise."""
+    """Return the error that the operating system would raise."""
     return OSError(number, os.strerror(number), path)
 
 
 class Inode:
-    """A file's bytes, and how to undo what was done to them since the last fsync.
+    """A file's content, and the undo log of its unsynced changes.
 
-    An entry of `unsynced`: position, the bytes that were there, the file's size before. number: no other file has it.
+    An entry of `unsynced` holds a position, the overwritten bytes and the previous file size. `number` is unique per
+    file.
     """
 
     __slots__ = ("data", "modified_ms", "number", "unsynced")
@@ -47,9 +47,9 @@ class Inode:
         self.unsynced: deque[tuple[int, bytes, int]] = deque(maxlen=REMEMBERED)
 
     def __deepcopy__(self, memo: dict[int, object]) -> Inode:
-        made = Inode(bytes(self.data), self.modified_ms, self.number)
-        made.unsynced = copy(self.unsynced)
-        return made
+        duplicate = Inode(bytes(self.data), self.modified_ms, self.number)
+        duplicate.unsynced = copy(self.unsynced)
+        return duplicate
 
     def write(self, position: int, data: Buffer) -> None:
         size, end = len(self.data), position + len(data)
@@ -69,46 +69,46 @@ class Inode:
     def fsync(self) -> None:
         self.unsynced.clear()
 
-    def after_crash(self, dice: random.Random | None) -> Inode:
-        """What a machine that stops now leaves; without dice only what was synced."""
+    def after_crash(self, rng: random.Random | None) -> Inode:
+        """Return the file as a crash would leave it. Without `rng`, only synced data survives."""
         data, undo = bytearray(self.data), list(self.unsynced)
-        kept = dice.randint(0, len(undo)) if dice is not None else 0
+        kept = rng.randint(0, len(undo)) if rng is not None else 0
         for position, overwritten, size in reversed(undo[kept:]):
             data[position : position + len(overwritten)] = overwritten
             del data[size:]
-        if kept and dice is not None:
-            tear(data, undo[kept - 1], dice)
+        if kept and rng is not None:
+            tear(data, undo[kept - 1], rng)
         return Inode(bytes(data), self.modified_ms, self.number)
 
 
-NEVER_TORN = 16
-"""Bytes that are written over others: disks write whole sectors, and so few lie in one."""
+ATOMIC_WRITE_BYTES = 16
+"""An overwrite of up to this many bytes is assumed to lie within one sector, which disks write atomically."""
 
 
-def tear(data: bytearray, last: tuple[int, bytes, int], dice: random.Random) -> None:
-    """Only a first part of the last write to a file arrived."""
+def tear(data: bytearray, last: tuple[int, bytes, int], rng: random.Random) -> None:
+    """Undo a random suffix of the last write."""
     position, overwritten, size = last
-    if size <= position < len(data):  # it made the file longer
-        del data[dice.randint(position, len(data)) :]
-    elif len(data) >= size:  # it wrote over something
-        arrived = dice.randint(0, len(overwritten))
-        if arrived < len(overwritten) <= NEVER_TORN:
+    if size <= position < len(data):  # It was an append.
+        del data[rng.randint(position, len(data)) :]
+    elif len(data) >= size:  # It was an overwrite.
+        arrived = rng.randint(0, len(overwritten))
+        if arrived < len(overwritten) <= ATOMIC_WRITE_BYTES:
             arrived = 0
         if arrived < len(overwritten):
             data[position + arrived : position + len(overwritten)] = overwritten[arrived:]
             del data[size:]
 
 
-class Names:
-    """Which names there are: directory -> name -> its file, None for a directory."""
+class DirectoryTree:
+    """The directory tree. `entries` maps a directory to its entries, each an inode or None for a subdirectory."""
 
     def __init__(self) -> None:
         self.entries: dict[str, dict[str, Inode | None]] = {"/": {}}
 
-    def __copy__(self) -> Names:
-        made = Names()
-        made.entries = {path: dict(entries) for path, entries in self.entries.items()}
-        return made
+    def __copy__(self) -> DirectoryTree:
+        duplicate = DirectoryTree()
+        duplicate.entries = {path: dict(entries) for path, entries in self.entries.items()}
+        return duplicate
 
     def link(self, path: str, inode: Inode | None) -> None:
         parent, name = split(path)
@@ -125,8 +125,8 @@ class Names:
         (old_parent, old_name), (new_parent, new_name) = split(old), split(new)
         inode = self.entries[new_parent][new_name] = self.entries[old_parent].pop(old_name)
         if inode is None:
-            below = old + "/"
-            for path in [path for path in self.entries if path == old or path.startswith(below)]:
+            prefix = old + "/"
+            for path in [path for path in self.entries if path == old or path.startswith(prefix)]:
                 self.entries[new + path[len(old) :]] = self.entries.pop(path)
 
 
@@ -136,15 +136,20 @@ def split(path: str) -> tuple[str, str]:
 
 
 class MemoryDisk:
-    """`Files` in memory.
+    """An in-memory implementation of `Files`.
 
-    capacity: bytes that fit, None for no bound. truncate_fails, fsync_fails: such calls raise EIO. renames_left: so many
-    succeed before there is no space for another name, None: all. fsyncs: how many there were. now_ms: the time with
-    which written files are stamped. boot_id: what the machine calls its present start; empty if it does not say.
-    copies: how often all of it was copied, after which its directories are other ones. file_numbers: for new files.
-    Brokers write them down, so a world whose histories are to repeat counts for itself, from a lower number.
-    before: hears of a call before it is done, and may raise in its place. It is told the kind: "open", "read", "write",
-    "name" for what changes a directory, or "open directory" for its sync.
+    Attributes:
+        capacity: The disk's size in bytes, or None for no limit.
+        truncate_fails, fsync_fails: Make those calls raise EIO.
+        renames_left: How many more renames succeed before ENOSPC, or None for all.
+        fsyncs: The number of fsyncs so far.
+        now_ms: The source of modification times.
+        boot_id: The machine's boot ID, or "" if it reports none.
+        copies: How often the disk was copied. A copy changes the identity of its directories.
+        file_numbers: The source of inode numbers. Brokers persist these, so a reproducible simulation uses its own
+            counter, which starts at a lower number.
+        before: Called before each operation, which fails if it raises. Its argument is "open", "read", "write", "name"
+            for a change to a directory, or "open directory" for a directory's sync.
     """
 
     file_numbers = count(10**11)
@@ -160,16 +165,14 @@ class MemoryDisk:
         self.copies = 0
         self.open_files = 0
         self.locks: set[str] = set()
-        self._names = Names()
-        self._synced = Names()
-        # Changes of names since the last sync.
+        self._names = DirectoryTree()
+        self._synced = DirectoryTree()
+        # Directory changes since the last sync.
         self._changes: list[tuple[Callable[..., None], tuple[object, ...]]] = []
-
-    # what a test looks at
 
     @property
     def names(self) -> dict[str, Inode]:
-        """All files by their paths."""
+        """All files by path."""
         return {
             f"{parent.rstrip('/')}/{name}": inode
             for parent, entries in self._names.entries.items()
@@ -182,12 +185,12 @@ class MemoryDisk:
         return sum(len(inode.data) for inode in self.names.values())
 
     def contents(self) -> dict[str, bytes]:
-        """The bytes of all files by their paths."""
+        """Return the content of all files by path."""
         return {path: bytes(inode.data) for path, inode in self.names.items()}
 
     @classmethod
-    def holding(cls, contents: Mapping[str, bytes]) -> MemoryDisk:
-        """A disk with these files, synced."""
+    def from_contents(cls, contents: Mapping[str, bytes]) -> MemoryDisk:
+        """Create a disk with these files, already synced."""
         disk = cls()
         for path, data in contents.items():
             disk.mkdir(split(path)[0])
@@ -195,9 +198,12 @@ class MemoryDisk:
         disk.fsyncs = 0
         return disk
 
+    holding = from_contents  # The former name.
+
     def is_synced(self, path: str) -> bool:
-        """Whether a crash leaves the file's bytes, but for what was cut off at its end. One that has just got the name of
-        another may be found by its former one. Raises: OSError.
+        """Return whether a file's content would survive a crash, ignoring an unsynced truncation.
+
+        A file that was just renamed over another one may survive under its former name.
         """
         inode = self.inode(path)
         parent, name = split(path)
@@ -207,41 +213,43 @@ class MemoryDisk:
         )
 
     def room(self, wanted: int) -> int:
-        """How many of `wanted` more bytes fit."""
+        """Return how many of `wanted` additional bytes fit."""
         if self.capacity is None:
             return wanted
         return max(min(wanted, self.capacity - self.used_bytes), 0)
 
-    def after_crash(self, dice: random.Random | None = None) -> MemoryDisk:
-        """The disk that the machine finds after it stopped now; without dice only what was synced is on it."""
+    def after_crash(
+        self, rng: random.Random | None = None, *, dice: random.Random | None = None
+    ) -> MemoryDisk:
+        """Return the disk as a crash would leave it. Without `rng`, only synced data survives. `dice` is its former name."""
+        rng = rng or dice
         names = copy(self._synced)
-        kept = dice.randint(0, len(self._changes)) if dice is not None else 0
+        kept = rng.randint(0, len(self._changes)) if rng is not None else 0
         for change, arguments in self._changes[:kept]:
             change(names, *arguments)
-        return self._with(names, lambda inode: inode.after_crash(dice))
+        return self._with_tree(names, lambda inode: inode.after_crash(rng))
 
     def after_kill(self) -> MemoryDisk:
-        """The disk that the next process finds after this one was killed: everything is there, and no lock is held. A crash
-        may still take what was not synced before.
+        """Return the disk as the next process finds it after a kill: with all data, and without locks.
+
+        A later crash can still lose the unsynced data.
         """
-        found = self._empty()
-        found._names, found._synced, found._changes = deepcopy((self._names, self._synced, self._changes))
-        return found
+        disk = self._empty_copy()
+        disk._names, disk._synced, disk._changes = deepcopy((self._names, self._synced, self._changes))
+        return disk
 
-    def _empty(self) -> MemoryDisk:
-        found = type(self)(self.capacity, self.now_ms)
-        found.copies, found.file_numbers, found.before = self.copies, self.file_numbers, self.before
-        return found
+    def _empty_copy(self) -> MemoryDisk:
+        disk = type(self)(self.capacity, self.now_ms)
+        disk.copies, disk.file_numbers, disk.before = self.copies, self.file_numbers, self.before
+        return disk
 
-    def _with(self, names: Names, keep: Callable[[Inode], Inode]) -> MemoryDisk:
-        found = self._empty()
+    def _with_tree(self, names: DirectoryTree, keep: Callable[[Inode], Inode]) -> MemoryDisk:
+        disk = self._empty_copy()
         for entries in names.entries.values():
             for name, inode in entries.items():
                 entries[name] = None if inode is None else keep(inode)
-        found._names, found._synced = names, copy(names)
-        return found
-
-    # the interface
+        disk._names, disk._synced = names, copy(names)
+        return disk
 
     def _change(self, change: Callable[..., None], *arguments: object) -> None:
         self.before("name")
@@ -249,7 +257,6 @@ class MemoryDisk:
         self._changes.append((change, arguments))
 
     def inode(self, path: str) -> Inode:
-        """Raises: OSError."""
         parent, name = split(path)
         inode = self._names.entries.get(parent, {}).get(name)
         if inode is None:
@@ -262,7 +269,7 @@ class MemoryDisk:
         if create and name not in self._names.entries.get(parent, {name: None}):
             if self.room(1) < 1:
                 raise failure(errno.ENOSPC, path)
-            self._change(Names.link, path, Inode(b"", self.now_ms(), next(self.file_numbers)))
+            self._change(DirectoryTree.link, path, Inode(b"", self.now_ms(), next(self.file_numbers)))
         return MemoryFile(self, self.inode(path))
 
     def read(self, path: str) -> bytes:
@@ -282,7 +289,7 @@ class MemoryDisk:
         return len(self.inode(path).data)
 
     def space(self, path: str) -> tuple[int, int]:
-        total = NO_BOUND if self.capacity is None else self.capacity
+        total = UNLIMITED_BYTES if self.capacity is None else self.capacity
         return total, min(total, self.room(total))
 
     def modified_ms(self, path: str) -> int:
@@ -293,7 +300,7 @@ class MemoryDisk:
             raise failure(errno.ENOENT, path)
         if path in self._names.entries:
             return readable(path) + "'" * self.copies
-        # Of one length, or a torn write would tell how many files this process has made before.
+        # A fixed length keeps torn writes independent of how many files this process has created before.
         return f"{self.inode(path).number:012d}"
 
     def set_modified_ms(self, path: str, modified_ms: int) -> None:
@@ -310,7 +317,7 @@ class MemoryDisk:
         if self.exists(path):
             raise failure(errno.EEXIST, path)
         self.mkdir(split(path)[0])
-        self._change(Names.link, path, None)
+        self._change(DirectoryTree.link, path, None)
         return True
 
     def rename(self, old: str, new: str) -> None:
@@ -323,19 +330,19 @@ class MemoryDisk:
                 raise failure(errno.ENOSPC, new)
             self.renames_left -= 1
         if old != new:
-            self._change(Names.move, old, new)
+            self._change(DirectoryTree.move, old, new)
 
     def unlink(self, path: str) -> None:
         if path in self._names.entries:
             raise failure(errno.EISDIR, path)
         if self.exists(path):
-            self._change(Names.unlink, path)
+            self._change(DirectoryTree.unlink, path)
 
     def rmdir(self, path: str) -> None:
         if self._names.entries.get(path):
             raise failure(errno.ENOTEMPTY, path)
         if self.exists(path):
-            self._change(Names.unlink, path)
+            self._change(DirectoryTree.unlink, path)
 
     def sync_directory(self, path: str) -> None:
         self.before("open directory")
@@ -360,7 +367,7 @@ class MemoryDisk:
 
 
 class MemoryFile:
-    """An open file of a MemoryDisk."""
+    """An open file of a `MemoryDisk`."""
 
     __slots__ = ("_disk", "_open")
 
@@ -382,9 +389,9 @@ class MemoryFile:
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
         self._disk.before("write")
         inode, data = self._inode, b"".join(buffers)
-        assert len(data) == size, "the size that was given is that of the buffers"
-        longer = max(position + size - len(inode.data), 0)
-        missing = longer - self._disk.room(longer)
+        assert len(data) == size, "size must be the total length of the buffers"
+        growth = max(position + size - len(inode.data), 0)
+        missing = growth - self._disk.room(growth)
         inode.write(position, data[: size - missing] if missing else data)
         inode.modified_ms = self._disk.now_ms()
         if missing:
@@ -399,10 +406,10 @@ class MemoryFile:
         inode.modified_ms = self._disk.now_ms()
 
     def make_room(self, size: int) -> None:
-        """There is no length to be written."""
+        """Do nothing: in memory, extending a file early gains nothing."""
 
     def reserve(self, size: int) -> None:
-        """Room is counted when it is used."""
+        """Do nothing: space is counted when it is written."""
 
     def fsync(self) -> None:
         inode = self._inode
@@ -424,7 +431,7 @@ class MemoryFile:
 
 
 class MemoryLock:
-    """Held until `release`."""
+    """A file lock of a `MemoryDisk`."""
 
     def __init__(self, disk: MemoryDisk, path: str) -> None:
         self._disk = disk

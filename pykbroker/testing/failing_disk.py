@@ -1,10 +1,10 @@
-"""Files that fail when a test wants it, in front of the files of any disk.
+"""Injects disk faults in front of any `Files` implementation.
 
-`Trouble` says what is wrong now; it is the same for all that is open. `FailingFiles` are those of one run of a broker:
-once that was killed, nothing that it does while it ends reaches the disk any more.
+`DiskFaults` holds the active faults, which apply to all open files. A `FailingFiles` belongs to one run of a broker.
+After that broker was killed, none of its writes reach the disk.
 
-Only the directories of the logs have trouble. A broker whose znodes cannot be written stops, as a Kafka whose
-controller is gone would: that is what `kill` is for.
+Only the log directories are affected. A broker that cannot write its metadata stops, like a Kafka broker without a
+controller; killing the broker covers that case.
 """
 
 from __future__ import annotations
@@ -19,27 +19,33 @@ from pykbroker.machine.files import Buffer, File, FileLock, Files
 from pykbroker.testing.disk import MemoryDisk, failure
 from pykbroker.testing.threads import InlineThreads
 
-LOOK_AGAIN_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
 
 class Trouble:
-    """is_full: nothing more can be written. loses_writes: fsync fails. is_unreadable: reads fail. delay_s: that flushes and
-    other long work take in addition."""
+    """The active faults of a disk.
+
+    Attributes:
+        is_full: Writes fail with ENOSPC.
+        fsync_fails: fsync fails with EIO.
+        is_unreadable: Reads fail with EIO.
+        delay_s: The latency that is added to flushes and other blocking work.
+    """
 
     def __init__(self) -> None:
-        self.is_full = self.loses_writes = self.is_unreadable = False
+        self.is_full = self.fsync_fails = self.is_unreadable = False
         self.delay_s = 0.0
 
 
 class SlowThreads(InlineThreads):
-    """Work that would block takes as long as the trouble says."""
+    """Runs blocking work inline, after the injected disk latency."""
 
-    def __init__(self, trouble: Trouble) -> None:
+    def __init__(self, faults: Trouble) -> None:
         super().__init__()
-        self._trouble = trouble
+        self._faults = faults
 
     async def run(
         self,
@@ -47,18 +53,18 @@ class SlowThreads(InlineThreads):
         *arguments: *Arguments,
         limiter: trio.CapacityLimiter | None = None,
     ) -> T:
-        until = trio.current_time() + self._trouble.delay_s
-        while self._trouble.delay_s and trio.current_time() < until:  # noqa: ASYNC110 - another thread ends it
-            await trio.sleep(LOOK_AGAIN_S)
+        until = trio.current_time() + self._faults.delay_s
+        while self._faults.delay_s and trio.current_time() < until:  # noqa: ASYNC110 - another thread ends it
+            await trio.sleep(POLL_INTERVAL_S)
         return await super().run(work, *arguments, limiter=limiter)
 
 
 class FailingFiles:
-    """The `Files` of one run of a broker. log_dirs: where there can be trouble. is_dead: nothing is written any more."""
+    """The `Files` of one run of a broker. Faults apply under `log_dirs`, and writes are discarded once `is_dead` is set."""
 
-    def __init__(self, files: Files, trouble: Trouble, log_dirs: Sequence[str]) -> None:
+    def __init__(self, files: Files, faults: Trouble, log_dirs: Sequence[str]) -> None:
         self._files = files
-        self._trouble = trouble
+        self._faults = faults
         self._log_dirs = tuple(log_dirs)
         self.is_dead = False
         self.read, self.listdir, self.size = files.read, files.listdir, files.size
@@ -66,32 +72,31 @@ class FailingFiles:
 
     def space(self, path: str) -> tuple[int, int]:
         total, usable = self._files.space(path)
-        return total, 0 if self._trouble.is_full and path.startswith(self._log_dirs) else usable
+        return total, 0 if self._faults.is_full and path.startswith(self._log_dirs) else usable
 
     def check_write(self, path: str) -> bool:
-        """Is it to be written? Raises: OSError."""
-        if self._trouble.is_full and path.startswith(self._log_dirs):
+        """Return whether a write should reach the disk, or raise the injected error."""
+        if self._faults.is_full and path.startswith(self._log_dirs):
             raise failure(errno.ENOSPC)
         return not self.is_dead
 
     def is_unreadable(self, path: str) -> bool:
-        return self._trouble.is_unreadable and path.startswith(self._log_dirs)
+        return self._faults.is_unreadable and path.startswith(self._log_dirs)
 
     def check_read(self, path: str) -> None:
-        """Raises: OSError."""
         if self.is_unreadable(path):
             raise failure(errno.EIO)
 
     def check_sync(self, path: str) -> bool:
-        """Is it to be synced? Raises: OSError."""
-        if self._trouble.loses_writes and path.startswith(self._log_dirs):
+        """Return whether a sync should reach the disk, or raise the injected error."""
+        if self._faults.fsync_fails and path.startswith(self._log_dirs):
             raise failure(errno.EIO)
         return not self.is_dead
 
     def open(self, path: str, *, create: bool = False, write: bool = True) -> File:
         if not self._files.exists(path):
-            if self.is_dead:  # it believes to have written it
-                return MemoryDisk.holding({path: b""}).open(path)
+            if self.is_dead:  # The killed broker believes that it has created the file.
+                return MemoryDisk.from_contents({path: b""}).open(path)
             self.check_write(path)
         return FailingFile(self, path, self._files.open(path, create=create, write=write))
 
@@ -127,7 +132,7 @@ class FailingFiles:
 
 
 class FailingFile:
-    """An open file."""
+    """An open file of `FailingFiles`."""
 
     __slots__ = ("_file", "_files", "_path", "close", "size")
 
@@ -136,7 +141,7 @@ class FailingFile:
         self.size, self.close = file.size, file.close
 
     def fileno(self) -> int:
-        """None while it cannot be read: the kernel could."""
+        """Return -1 while reads must fail, because sendfile would bypass the fault."""
         return -1 if self._files.is_unreadable(self._path) else self._file.fileno()
 
     def pread(self, length: int, position: int) -> bytes:
@@ -146,7 +151,7 @@ class FailingFile:
     def pwritev(self, buffers: Sequence[Buffer], size: int, position: int) -> None:
         try:
             is_written = self._files.check_write(self._path)
-        except OSError:  # the disk takes the beginning, and then it is full
+        except OSError:  # A disk that fills up accepts part of the write.
             beginning = memoryview(buffers[0])[: size // 2]
             self._file.pwritev([beginning], len(beginning), position)
             raise

@@ -1,16 +1,9 @@
-"""Faults on demand: a broker that fails as a real Kafka can, when a test wants it to.
+"""Fault injection: the active faults of a broker, and the handler wrapper that applies them to requests.
 
-    broker.faults.on(api="Produce", topic="orders", nth=3).fail("NOT_LEADER_OR_FOLLOWER")
+kinds.py defines the faults of requests, and broker_faults.py those of the broker as a whole.
 
-    with broker.faults.on(group="billing").coordinator_unavailable():
-        ...
-
-`on` says which requests are meant and how often, the method behind it what happens to them; it returns the Fault, which
-counts its hits and ends with `remove`, with its `with`, or when it has had its `times`. Several that fit one request apply
-together, the oldest first. What happens to the broker as a whole stands in incidents.py. docs/faults.md lists all kinds; it
-is made from the methods there and in kinds.py.
-
-A fault is added in the test's thread and met in the broker's: the list of those that are in force is replaced as a whole.
+Faults are added in the test's thread and applied in the broker's. No lock is needed, because the tuple of active faults
+is always replaced and never modified.
 """
 
 from __future__ import annotations
@@ -29,16 +22,22 @@ from pykbroker.api.bound_apis import Bound
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import told_error
 from pykbroker.errors import ApiError
-from pykbroker.testing.actions import Action, GoOn, Met
+from pykbroker.testing.actions import Action, FaultHit, GoOn
 from pykbroker.testing.given import check_type
 from pykbroker.testing.incidents import Incidents
-from pykbroker.testing.kinds import On
+from pykbroker.testing.kinds import RequestSelector
 from pykbroker.testing.requests import ONLOOKER, Request, Requests, size_of, which
 from wire.contents import errors_in
 
 
-class Condition:
-    """Something that is wrong until it is removed. kind, details: what."""
+class ActiveFault:
+    """An injected fault, which lasts until it is removed. As a context manager, it is removed when the block ends.
+
+    Attributes:
+        id: The number that identifies it on the control port.
+        kind: The name of the method that added it.
+        details: That method's arguments.
+    """
 
     def __init__(
         self, faults: Faults, number: int, kind: str, details: Mapping[str, Any], undo: Callable[[], object]
@@ -50,7 +49,7 @@ class Condition:
         self._undo: Callable[[], object] | None = undo
 
     def remove(self) -> None:
-        """It is over; requests that it holds go on. Again: does nothing."""
+        """End the fault and release the requests that it holds. A second call does nothing."""
         undo, self._undo = self._undo, None
         if undo is not None:
             self._faults.forget(self)
@@ -69,63 +68,92 @@ class Condition:
         return f"<fault {self.id}: {self.kind}{details}>"
 
 
-class Fault(Condition):
-    """One for requests. on: which. hits: how many have met it."""
+Condition = ActiveFault  # The former name.
+
+
+class Fault(ActiveFault):
+    """An `ActiveFault` that applies to requests.
+
+    Attributes:
+        hits: The number of requests that it has affected.
+    """
 
     def __init__(
-        self, faults: Faults, number: int, kind: str, details: Mapping[str, Any], on: On, action: Action
+        self,
+        faults: Faults,
+        number: int,
+        kind: str,
+        details: Mapping[str, Any],
+        on: RequestSelector,
+        action: Action,
     ) -> None:
         super().__init__(faults, number, kind, details, self._release)
         self.on = on
         self.hits = 0
-        self._seen = 0
-        self._dice = random.Random(on.seed)
+        self._match_count = 0
+        self._rng = random.Random(on.seed)
         self._action = action
-        self._over = False
+        self._is_removed = False
         self._waiting: list[Callable[[], object]] = []
 
-    def takes(self, request: Request) -> bool:
-        """Does this request meet it? Counts."""
+    def matches(self, request: Request) -> bool:
+        """Return whether the fault applies to `request`, and count the hit.
+
+        :meta private:
+        """
         on = self.on
-        if (on.apis is not None and request.api not in on.apis) or not on.about.takes(request):
+        if (on.apis is not None and request.api not in on.apis) or not on.filter.matches(request):
             return False
-        self._seen += 1
-        if self._seen < on.nth or (on.times is not None and self.hits >= on.times):
+        self._match_count += 1
+        if self._match_count < on.nth or (on.times is not None and self.hits >= on.times):
             return False
-        if on.probability < 1 and self._dice.random() >= on.probability:
+        if on.probability < 1 and self._rng.random() >= on.probability:
             return False
         self.hits += 1
         return True
 
-    async def act(self, ctx: Context, bound: Bound, go_on: GoOn, request: Any) -> Any:
-        return await self._action(Met(ctx, bound, self.on.about, self._wait_over), request, go_on)
+    takes = matches  # The former name.
 
-    async def _wait_over(self) -> None:
-        over, token = trio.Event(), trio.lowlevel.current_trio_token()
-        tell = partial(token.run_sync_soon, over.set)
-        self._waiting.append(tell)
+    async def act(self, ctx: Context, bound: Bound, call_next: GoOn, request: Any) -> Any:
+        """Handle a request under this fault.
+
+        :meta private:
+        """
+        return await self._action(
+            FaultHit(ctx, bound, self.on.filter, self._wait_removed), request, call_next
+        )
+
+    async def _wait_removed(self) -> None:
+        removed, token = trio.Event(), trio.lowlevel.current_trio_token()
+        notify = partial(token.run_sync_soon, removed.set)
+        self._waiting.append(notify)
         try:
-            if not self._over:
-                await over.wait()
+            if not self._is_removed:
+                await removed.wait()
         finally:
-            with suppress(ValueError):  # `_release` has taken it
-                self._waiting.remove(tell)
+            with suppress(ValueError):  # `_release` has already removed it.
+                self._waiting.remove(notify)
 
     def _release(self) -> None:
-        self._over = True
+        self._is_removed = True
         while self._waiting:
             with suppress(trio.RunFinishedError):
                 self._waiting.pop()()
 
 
 class Faults(Incidents):
-    """Those of one broker. requests: where it notes what comes."""
+    """The fault injector of one broker: `broker.faults`.
+
+    Faults that last return an `ActiveFault`. The others return None when they have taken effect. If several faults
+    match a request, all of them apply, oldest first. Delays follow the broker's clock, so `clock.advance(hours=1)` ends
+    a delay of an hour.
+    """
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
-        self._active: tuple[Condition, ...] = ()
-        self._on_requests: tuple[Fault, ...] = ()  # those of them that are met there
-        self._numbers = count(1)
+        self._active: tuple[ActiveFault, ...] = ()
+        self._request_faults: tuple[Fault, ...] = ()  # The subset that applies to requests.
+        self._ids = count(1)
 
     def on(
         self,
@@ -140,20 +168,26 @@ class Faults(Incidents):
         times: int | None = None,
         probability: float = 1.0,
         seed: int = 0,
-    ) -> On:
-        """Which requests are meant; all that is said has to fit. api: as Kafka calls it, "Produce".
+    ) -> RequestSelector:
+        """Select the requests that match all given filters. A method of the result then adds the fault.
 
-        nth: the first that fails, counted from now on. times: how many fail; one if nth is given, else all. probability: of
-        each to fail, decided by dice that repeat with the seed. Raises: TypeError, ValueError.
+        If a request has several partitions, only the selected ones get an error.
+
+        Args:
+            api: Kafka's name of the API, such as "Produce".
+            nth: The first matching request to affect, counted from now.
+            times: How many requests to affect. The default is one if `nth` is greater than 1, and otherwise all.
+            probability: The probability that a matching request is affected.
+            seed: The seed for `probability`. The same seed selects the same requests in each run.
         """
         __tracebackhide__ = True
         check_type(int, nth=nth, times=times)
         check_type(float, probability=probability)
         if nth < 1 or not 0 <= probability <= 1 or (times is not None and times < 1):
-            raise ValueError("nth and times are 1 or more, probability is 0 to 1")
+            raise ValueError("nth and times must be at least 1, and probability must be between 0 and 1")
         if times is None and nth > 1:
             times = 1
-        about = which(
+        request_filter = which(
             api,
             topic=topic,
             partition=partition,
@@ -161,87 +195,100 @@ class Faults(Incidents):
             client_id=client_id,
             transactional_id=transactional_id,
         )
-        return On(self, about, nth, times, probability, seed)
+        return RequestSelector(self, request_filter, nth, times, probability, seed)
 
-    def list(self) -> list[Condition]:
-        """Those in force, oldest first."""
+    def list(self) -> list[ActiveFault]:
+        """Return the active faults, oldest first."""
         return [*self._active]
 
     def clear(self) -> None:
-        """Remove all; a broker that is down starts when its disk is well again."""
-        for condition in sorted(self._active, key=lambda each: each.kind == "down"):
-            condition.remove()
+        """Remove all faults. A broker that is down starts last, after its disk faults are gone."""
+        for fault in sorted(self._active, key=lambda each: each.kind == "down"):
+            fault.remove()
 
-    def add(self, kind: str, details: Mapping[str, Any], on: On, action: Action) -> Fault:
-        fault = Fault(self, next(self._numbers), kind, details, on, action)
+    def add(self, kind: str, details: Mapping[str, Any], on: RequestSelector, action: Action) -> Fault:
+        """Activate a request fault.
+
+        :meta private:
+        """
+        fault = Fault(self, next(self._ids), kind, details, on, action)
         self._set((*self._active, fault))
         return fault
 
-    def forget(self, condition: Condition) -> None:
+    def forget(self, condition: ActiveFault) -> None:
+        """Drop a removed fault from the list.
+
+        :meta private:
+        """
         self._set(tuple(each for each in self._active if each is not condition))
 
-    def _set(self, active: tuple[Condition, ...]) -> None:
+    def _set(self, active: tuple[ActiveFault, ...]) -> None:
         self._active = active
-        self._on_requests = tuple(each for each in active if isinstance(each, Fault))
+        self._request_faults = tuple(each for each in active if isinstance(each, Fault))
 
-    def _begin(self, kind: str, undo: Callable[[], object], **details: Any) -> Condition:
-        condition = Condition(self, next(self._numbers), kind, details, undo)
-        self._set((*self._active, condition))
-        return condition
+    def _activate(self, kind: str, undo: Callable[[], object], **details: Any) -> ActiveFault:
+        fault = ActiveFault(self, next(self._ids), kind, details, undo)
+        self._set((*self._active, fault))
+        return fault
 
-    # in the broker's thread
+    # The remaining methods run in the broker's thread.
 
-    def around(self, bound: Bound) -> Callable[[Context, Any], Any]:
-        """See api.dispatch.Around."""
+    def wrap_handler(self, bound: Bound) -> Callable[[Context, Any], Any]:
+        """Return the API's handler, wrapped so that it records requests and applies faults.
+
+        :meta private:
+        """
         handle, name = bound.handle, bound.api.name
 
-        def noted(ctx: Context, request: Any) -> Any:
+        def handle_with_faults(ctx: Context, request: Any) -> Any:
             if ctx.client_id == ONLOOKER:
                 return handle(ctx, request)
-            seen = self._note(name, ctx, request)
-            met = [fault for fault in self._on_requests if fault.takes(seen)]
-            if met:
-                seen.faults = tuple(fault.kind for fault in met)
-                go_on: GoOn = partial(done, handle, bound, ctx)
-                for fault in reversed(met):
-                    go_on = partial(fault.act, ctx, bound, go_on)
-                return with_errors(seen, go_on(request))
-            with errors_of(seen):
+            recorded = self._record(name, ctx, request)
+            matching = [fault for fault in self._request_faults if fault.matches(recorded)]
+            if matching:
+                recorded.faults = tuple(fault.kind for fault in matching)
+                call_next: GoOn = partial(done, handle, bound, ctx)
+                for fault in reversed(matching):
+                    call_next = partial(fault.act, ctx, bound, call_next)
+                return record_errors(recorded, call_next(request))
+            with recording_api_error(recorded):
                 response = handle(ctx, request)
             if response is None:
                 return None
             if response.__class__ is not bound.cls:
-                return with_errors(seen, response)
-            seen.errors = unique(errors_in(response))
+                return record_errors(recorded, response)
+            recorded.errors = unique(errors_in(response))
             return response
 
-        return noted
+        return handle_with_faults
 
-    def _note(self, name: str, ctx: Context, body: Any) -> Request:
+    around = wrap_handler  # The former name.
+
+    def _record(self, name: str, ctx: Context, body: Any) -> Request:
         broker, peer = ctx.broker, ctx.connection.peer
         names = broker.metadata.image.topic_names
         size = size_of(body, ctx.is_long)
-        seen = Request(name, ctx.version, ctx.client_id, peer, broker.clock.now_ms(), body, names, size)
-        self._requests.add(seen)
-        return seen
+        recorded = Request(name, ctx.version, ctx.client_id, peer, broker.clock.now_ms(), body, names, size)
+        self._requests.add(recorded)
+        return recorded
 
 
-async def with_errors(seen: Request, answer: Awaitable[Any]) -> Any:
-    """The response; what is wrong in it is noted."""
-    with errors_of(seen):
-        response = await answer
+async def record_errors(recorded: Request, pending: Awaitable[Any]) -> Any:
+    """Await a response, and record its error codes."""
+    with recording_api_error(recorded):
+        response = await pending
     if response is not None:
-        seen.errors = unique(errors_in(response))
+        recorded.errors = unique(errors_in(response))
     return response
 
 
 @contextmanager
-def errors_of(seen: Request) -> Iterator[None]:
-    """An error that is raised is the whole answer."""
+def recording_api_error(recorded: Request) -> Iterator[None]:
+    """Record a raised ApiError as the request's only error."""
     try:
         yield
     except ApiError as error:
-        seen.errors = (told_error(seen.api, seen.version, error).code.name,)
+        recorded.errors = (told_error(recorded.api, recorded.version, error).code.name,)
         raise
 
 
@@ -250,6 +297,6 @@ def unique(names: Iterable[str]) -> tuple[str, ...]:
 
 
 async def done(handle: Callable[..., Any], bound: Bound, ctx: Context, request: Any) -> Any:
-    """The handler's response, whether it is there at once or not."""
+    """Call a handler and return its response, awaiting it if necessary."""
     response = handle(ctx, request)
     return response if response is None or response.__class__ is bound.cls else await response

@@ -1,10 +1,10 @@
-"""Brokers that programs ask for at the control port, each for a test suite or a part of it.
+"""The additional brokers that programs start at the control port, for example one per test class.
 
-A process that has imported all that a broker is made of has another one in a hundredth of a second. Each has a thread and a
-loop of its own, so none waits for another; they share a processor core and the memory.
+Once a process has imported the broker, another one starts within milliseconds. Each has its own thread and event loop, so
+none waits for another, but they share one CPU core and the process's memory.
 
-Programs end without ending their brokers. So a new broker takes the place of an older one with its name, and where there is
-no room, of the one that was not in use for the longest time.
+Programs can exit without stopping their brokers. So a new broker replaces an older one of the same name and, at the
+limit, the least recently used one.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from pykbroker.testing.logins import protection
 logger = get_logger(__name__)
 
 MOST_BROKERS = 64
-NAME = re.compile(r"[A-Za-z][A-Za-z0-9._$-]{0,199}")
-"""Also names of classes in Java, and nothing that a URL would write otherwise. Who gives no name gets a number."""
+VALID_NAME = re.compile(r"[A-Za-z][A-Za-z0-9._$-]{0,199}")
+"""Allows Java class names, and nothing that needs escaping in a URL. A broker without a name gets a number."""
 
 
 class FurtherBrokers:
@@ -39,7 +39,7 @@ class FurtherBrokers:
     def __init__(self) -> None:
         self.permanent: Mapping[str, Broker] = {}
         self.has_started_any = False
-        self._running: dict[str, Broker] = {}  # the one whose use is the longest ago stands first
+        self._running: dict[str, Broker] = {}  # The least recently used comes first.
         self._count = 0
         self._lock = threading.Lock()
 
@@ -51,9 +51,11 @@ class FurtherBrokers:
         tls: bool = False,
         users: Mapping[str, object] | None = None,
     ) -> str:
-        """Its name, as soon as it is ready. The others are those of Broker. Raises: HttpRefusal, StartError, ValueError."""
-        if name is not None and not NAME.fullmatch(name):
-            raise ValueError(f"name={name[:100]!r}: a letter, and then up to 199 letters, digits and . _ $ -")
+        """Start a broker and return its name when it is ready. The arguments are those of `Broker`."""
+        if name is not None and not VALID_NAME.fullmatch(name):
+            raise ValueError(
+                f"name={name[:100]!r}: give a letter followed by up to 199 letters, digits and . _ $ -"
+            )
         given = settings_as_text(settings)
         listeners = {"listeners": f"{protection(sasl, tls, None).protocol}://:0"}
         for warning in security_warnings(checked(listeners | given, {}), given):
@@ -65,31 +67,31 @@ class FurtherBrokers:
             with self._lock:
                 self._count += 1
                 name = str(self._count)
-        self.end(name)  # first, for the new one may want its port
+        self.end(name)  # First, because the new broker may need its port.
         passwords = None if users is None else settings_as_text(users)
         broker = Broker(given, sasl=sasl, tls=tls, users=passwords, name=name)
         self.has_started_any = True
         with self._lock:
-            ended = [(name, self._running.pop(name, None))]  # of who asked for the same name meanwhile
+            replaced = [(name, self._running.pop(name, None))]  # A concurrent call may have used the name.
             self._running[name] = broker
             if len(self._running) > MOST_BROKERS:
-                unused = self._longest_unused()
-                ended.append((unused, self._running.pop(unused)))
-        for each in ended:
+                unused = self._eviction_candidate()
+                replaced.append((unused, self._running.pop(unused)))
+        for each in replaced:
             stop(*each)
-        if (name, broker) in ended:
+        if (name, broker) in replaced:
             raise HttpRefusal(
-                409, f"clients are connected to all of {MOST_BROKERS} brokers; end one that is not needed"
+                409, f"all {MOST_BROKERS} brokers have connected clients; stop one that is not needed"
             )
         return name
 
-    def _longest_unused(self) -> str:
-        """The newest if clients are connected to all others."""
+    def _eviction_candidate(self) -> str:
+        """Return the least recently used broker without clients, or the newest broker if all others have clients."""
         *older, newest = self._running
         return next((name for name in older if not self._running[name].has_clients), newest)
 
     def named(self, name: str) -> Broker:
-        """The broker, which is in use by that. Raises: HttpRefusal."""
+        """Return a broker and mark it as recently used, or raise `HttpError`."""
         with self._lock:
             broker = self._running.pop(name, None)
             if broker is None and name in self.permanent:
@@ -100,12 +102,11 @@ class FurtherBrokers:
         return broker
 
     def all(self) -> dict[str, Broker]:
-        """By name."""
         with self._lock:
             return dict(self._running)
 
     def end(self, name: str) -> bool:
-        """Returns whether there was one of this name."""
+        """Stop a broker, and return whether it existed."""
         with self._lock:
             broker = self._running.pop(name, None)
         stop(name, broker)
@@ -117,4 +118,4 @@ def stop(name: str, broker: Broker | None) -> None:
         try:
             broker.stop()
         except Exception:
-            logger.exception("broker %s had ended before it was told to", name)
+            logger.exception("Broker %s had already failed when it was stopped", name)

@@ -1,4 +1,4 @@
-"""What people give in Python: settings with numbers, booleans, lists and misspelt names, and arguments of a wrong type."""
+"""Converts and validates the arguments that tests pass: settings given as Python values, and argument types."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pykbroker.config.start_notes import unknown_names
 
 
 def as_text(value: object) -> str:
-    """As it stands in a server.properties."""
+    """Format a value as in server.properties."""
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, list | tuple | set | frozenset):
@@ -19,33 +19,33 @@ def as_text(value: object) -> str:
 
 
 def settings_as_text(settings: Mapping[str, object] | None) -> dict[str, str]:
-    """None stands for Kafka's default, and so for no setting. Raises: TypeError."""
+    """Convert all values to strings. A value of None means the default, so that setting is dropped."""
     __tracebackhide__ = True
     if not isinstance(settings, Mapping | None):
-        raise TypeError(f'settings are a dict, as {{"num.partitions": 3}}, and not {settings!r}')
+        raise TypeError(f'settings must be a dict, such as {{"num.partitions": 3}}, not {settings!r}')
     return {name: as_text(value) for name, value in (settings or {}).items() if value is not None}
 
 
 def warn_of_unknown(settings: Mapping[str, str]) -> None:
-    """Whoever misspells a setting would else look for the fault in his own program."""
+    """Warn about unknown settings, so that a typo does not look like a bug in the program under test."""
     for warning in unknown_names(settings):
         warnings.warn(warning, stacklevel=4)
 
 
 TYPES: dict[type, tuple[type, str]] = {
-    int: (Integral, "a whole number"),
+    int: (Integral, "an integer"),
     float: (Real, "a number"),
-    str: (str, "a str"),
+    str: (str, "a string"),
 }
 
 
-def check_type(wanted: type, **given: object) -> None:
-    """For what would else be equal to nothing, without a word, or fail where nobody can tell why. None is let through.
+def check_type(expected: type, **given: object) -> None:
+    """Raise TypeError for an argument that is neither of the `expected` type nor None.
 
-    Raises: TypeError.
+    Such an argument would otherwise silently match nothing, or fail later without a clear cause.
     """
     __tracebackhide__ = True
-    kind, called = TYPES[wanted]
+    kind, description = TYPES[expected]
     for name, value in given.items():
         if not isinstance(value, kind | None):
-            raise TypeError(f"{name} is {called}, and not {value!r}")
+            raise TypeError(f"{name} must be {description}, not {value!r}")

@@ -1,10 +1,6 @@
-"""What can happen to a broker as a whole, to its disk, and to its groups and producers: a method for each kind.
+"""The faults of a broker as a whole, and of its disk, groups, producers and schema registry.
 
-    with broker.faults.disk_full():
-        ...
-    broker.faults.restart()
-
-Those that last return the Condition, which ends with `remove` or its `with`. The others are done when they return.
+Each kind is one method, whose docstring is its row of the table in the API reference.
 """
 
 from __future__ import annotations
@@ -22,299 +18,337 @@ from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.testing import contents
 from pykbroker.testing.contents import LOOK_AGAIN_S, VISIT_MS
 from pykbroker.testing.kinds import amount
-from pykbroker.testing.lives import Lives
+from pykbroker.testing.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from pykbroker.broker import Broker as Server
     from pykbroker.core.transactions.records import Transaction
     from pykbroker.testing.contents import AnyGroup
-    from pykbroker.testing.faults import Condition
-    from pykbroker.testing.schema_registry import Trouble
+    from pykbroker.testing.faults import ActiveFault
+    from pykbroker.testing.schema_registry import RegistryFault
 
 M = TypeVar("M", bound=Callable[..., Any])
-Ask = Callable[..., Any]
-"""ask(work, *arguments): what the async function `work` gives or raises, done on the broker's loop."""
+LoopCall = Callable[..., Any]
+"""call(work, *arguments) runs the async function `work` on the broker's event loop and returns its result."""
 
 INCIDENTS: dict[str, Callable[..., Any]] = {}
-"""All kinds by their names: methods of `Incidents`."""
+"""The methods of `BrokerFaults` that inject a fault, by name."""
 
-VISITOR = "pykbroker-visitor"
-LEAVES = -1  # a member epoch
+TEMPORARY_MEMBER = "pykbroker-visitor"
+LEAVE_EPOCH = -1  # The member epoch that leaves a group.
 PATIENCE_S = 30.0
 
 
-def incident(method: M) -> M:
+def broker_fault(method: M) -> M:
     INCIDENTS[method.__name__] = method
     return method
 
 
 class Incidents:
-    """Those of one broker."""
+    """The base class of `Faults` that holds the broker-wide faults."""
 
-    _lives: Lives
-    _ask: Ask
+    _supervisor: Supervisor
+    _call: LoopCall
 
-    def _begin(self, kind: str, undo: Callable[[], object], **details: Any) -> Condition:
-        """Something is wrong from now on, until `undo`."""
+    def _activate(self, kind: str, undo: Callable[[], object], **details: Any) -> ActiveFault:
+        """Register a lasting fault. Removing it calls `undo`."""
         raise NotImplementedError
 
-    def attach(self, lives: Lives, ask: Ask) -> None:
-        """To the broker to which it happens."""
-        self._lives, self._ask = lives, ask
+    def attach(self, supervisor: Supervisor, call: LoopCall) -> None:
+        """Bind these faults to a broker.
 
-    # the process
+        :meta private:
+        """
+        self._supervisor, self._call = supervisor, call
 
-    @incident
+    @broker_fault
     def restart(self) -> None:
-        """The broker is killed, as by kill -9, and started again on the same port, with all records."""
-        self._ask(self._lives.kill)
-        self._ask(self._lives.start)
+        """Kill the broker as `kill -9` would, and start it again on the same port with all records."""
+        self._call(self._supervisor.kill)
+        self._call(self._supervisor.start)
 
-    @incident
+    @broker_fault
     def power_cut(self) -> None:
-        """The machine loses power and starts again: records that were not flushed are lost, even acknowledged ones."""
-        self._ask(self._lives.cut_power)
-        self._ask(self._lives.start)
+        """Cut the power of an in-memory broker and restart it. Unflushed records are lost, even acknowledged ones."""
+        self._call(self._supervisor.cut_power)
+        self._call(self._supervisor.start)
 
-    @incident
-    def down(self) -> Condition:
-        """The broker is killed, as by kill -9, and its port refuses connections until the fault is removed."""
-        self._ask(self._lives.kill)
-        return self._begin("down", partial(self._ask, self._lives.start))
+    @broker_fault
+    def down(self) -> ActiveFault:
+        """Kill the broker as `kill -9` would. Its port refuses connections until the fault is removed, which restarts it."""
+        self._call(self._supervisor.kill)
+        return self._activate("down", partial(self._call, self._supervisor.start))
 
-    # connections
-
-    @incident
+    @broker_fault
     def disconnect(self, client_id: str | None = None) -> None:
-        """The connections of one client end, or those of all clients."""
-        self._ask(disconnect, self._lives, client_id)
+        """Close the connections of one client, or of all clients."""
+        self._call(disconnect, self._supervisor, client_id)
 
-    @incident
-    def refuse_connections(self) -> Condition:
-        """New connections are closed at once, as above max.connections; existing ones stay."""
-        self._ask(set_room, self._lives, False)
-        return self._begin("refuse_connections", partial(self._ask, set_room, self._lives, True))
+    @broker_fault
+    def refuse_connections(self) -> ActiveFault:
+        """Close new connections immediately, as if max.connections were reached. Existing connections stay open."""
+        self._call(accept_connections, self._supervisor, False)
+        return self._activate(
+            "refuse_connections", partial(self._call, accept_connections, self._supervisor, True)
+        )
 
-    # the disk
+    def _add_disk_fault(self, kind: str, field: str, value: Any, **details: Any) -> ActiveFault:
+        disk = self._supervisor.disk_faults
+        setattr(disk, field, value)
+        return self._activate(kind, lambda: setattr(disk, field, type(value)()), **details)
 
-    def _trouble(self, kind: str, field: str, value: Any, **details: Any) -> Condition:
-        trouble = self._lives.trouble
-        setattr(trouble, field, value)
-        return self._begin(kind, lambda: setattr(trouble, field, type(value)()), **details)
+    @broker_fault
+    def disk_full(self) -> ActiveFault:
+        """Fail all writes to the logs. Producers get KAFKA_STORAGE_ERROR."""
+        return self._add_disk_fault("disk_full", "is_full", True)
 
-    @incident
-    def disk_full(self) -> Condition:
-        """Nothing more can be written to the logs: producers get KAFKA_STORAGE_ERROR."""
-        return self._trouble("disk_full", "is_full", True)
+    @broker_fault
+    def disk_unreadable(self) -> ActiveFault:
+        """Fail all reads from the logs. Consumers get KAFKA_STORAGE_ERROR."""
+        return self._add_disk_fault("disk_unreadable", "is_unreadable", True)
 
-    @incident
-    def disk_unreadable(self) -> Condition:
-        """The logs cannot be read: consumers get KAFKA_STORAGE_ERROR."""
-        return self._trouble("disk_unreadable", "is_unreadable", True)
+    @broker_fault
+    def flush_fails(self) -> ActiveFault:
+        """Fail each fsync of the logs. An affected log rejects records until the broker is restarted."""
+        return self._add_disk_fault("flush_fails", "fsync_fails", True)
 
-    @incident
-    def flush_fails(self) -> Condition:
-        """fsync of the logs fails. Such a log takes no more records until the broker is restarted."""
-        return self._trouble("flush_fails", "loses_writes", True)
+    @broker_fault
+    def disk_slow(self, seconds: float) -> ActiveFault:
+        """Add this latency to each flush and to other long disk operations."""
+        return self._add_disk_fault(
+            "disk_slow", "delay_s", float(amount("seconds", seconds)), seconds=seconds
+        )
 
-    @incident
-    def disk_slow(self, seconds: float) -> Condition:
-        """Each flush, and other long work on the disk, takes so many seconds longer."""
-        return self._trouble("disk_slow", "delay_s", float(amount("seconds", seconds)), seconds=seconds)
-
-    # groups, producers, records
-
-    @incident
+    @broker_fault
     def expire_session(self, group: str, client_id: str | None = None) -> None:
-        """Members of a group, all or those of one client, are removed, as after session.timeout.ms without a heartbeat."""
-        self._ask(expire_session, self._lives, group, client_id)
+        """Remove a group's members, or those of one client, as if session.timeout.ms had passed without a heartbeat."""
+        self._call(expire_session, self._supervisor, group, client_id)
 
-    @incident
+    @broker_fault
     def rebalance(self, group: str) -> None:
-        """A member joins the group and leaves it, so that all others have to join again, or get another assignment."""
-        self._ask(rebalance, self._lives, group)
+        """Trigger a rebalance: a temporary member joins the group and leaves it again."""
+        self._call(rebalance, self._supervisor, group)
 
-    @incident
+    @broker_fault
     def fence_producer(self, transactional_id: str) -> None:
-        """Another producer starts with this transactional id: the first is fenced, and its transaction aborted."""
+        """Start another producer with this transactional ID, which fences the current one and aborts its transaction."""
         self._end_transaction(fence_producer, transactional_id)
 
-    @incident
+    @broker_fault
     def expire_transaction(self, transactional_id: str) -> None:
-        """The open transaction of a producer is aborted, as after its transaction.timeout.ms."""
+        """Abort a producer's open transaction, as if transaction.timeout.ms had passed."""
         self._end_transaction(expire_transaction, transactional_id)
 
-    def _end_transaction(self, way: Callable[..., object], transactional_id: str) -> None:
-        """Raises: TimeoutError where its end cannot be written."""
+    def _end_transaction(self, abort: Callable[..., object], transactional_id: str) -> None:
+        """Run `abort`, and raise TimeoutError if the transaction's end cannot be written."""
         try:
-            self._ask(way, self._lives, transactional_id, timeout=PATIENCE_S)
+            self._call(abort, self._supervisor, transactional_id, timeout=PATIENCE_S)
         except TimeoutError:
-            told = f"the transaction of {transactional_id} has not ended after {PATIENCE_S:g} s; is its disk at fault?"
-            raise TimeoutError(told) from None
+            raise TimeoutError(
+                f"the transaction of {transactional_id} has not ended after {PATIENCE_S:g} s; is a disk fault active?"
+            ) from None
 
-    @incident
+    @broker_fault
     def lose_records(self, topic: str, partition: int = 0, before: int = -1) -> None:
-        """Retention deletes all records, or those below an offset; consumers behind it get OFFSET_OUT_OF_RANGE."""
-        self._ask(lose_records, self._lives, topic, partition, before)
+        """Delete all records, or those before an offset, as retention would. Lagging consumers get OFFSET_OUT_OF_RANGE."""
+        self._call(lose_records, self._supervisor, topic, partition, before)
 
-    # On the broker's loop.
+    _registry_faults: tuple[RegistryFault, ...] = ()
 
-    # its schema registry
+    def apply_to_registry(self, method: str) -> None:
+        """Apply the registry faults to a request, in that request's thread. This may block or raise `HttpError`.
 
-    _troubles: tuple[Trouble, ...] = ()
+        :meta private:
+        """
+        for fault in self._registry_faults:
+            fault.apply(method)
 
-    def meet_registry(self, method: str) -> None:
-        """A request to it, in that one's thread. Raises: HttpRefusal."""
-        for trouble in self._troubles:
-            trouble.meet(method)
-
-    def _has_trouble(self, kind: str, trouble: Trouble, **details: Any) -> Condition:
+    def _add_registry_fault(self, kind: str, fault: RegistryFault, **details: Any) -> ActiveFault:
         def undo() -> None:
-            self._troubles = tuple(each for each in self._troubles if each is not trouble)
-            trouble.end()
+            self._registry_faults = tuple(each for each in self._registry_faults if each is not fault)
+            fault.end()
 
-        self._troubles = (*self._troubles, trouble)
-        return self._begin(kind, undo, **details)
+        self._registry_faults = (*self._registry_faults, fault)
+        return self._activate(kind, undo, **details)
 
-    @incident
+    @broker_fault
     def registry_fails(
         self, status: int = 500, method: str | None = None, times: int | None = None
-    ) -> Condition:
-        """The schema registry answers with this status of HTTP: all requests, or the next few, or those of one method."""
-        from pykbroker.testing.schema_registry import Trouble
+    ) -> ActiveFault:
+        """Make the schema registry respond with an HTTP status. `method` and `times` limit which requests fail."""
+        from pykbroker.testing.schema_registry import RegistryFault
 
         if not 400 <= status <= 599:
-            raise ValueError("an error's status is 400 to 599")
-        trouble = Trouble(method, status, times)
-        return self._has_trouble("registry_fails", trouble, status=status, method=method, times=times)
+            raise ValueError(f"status must be between 400 and 599, not {status}")
+        fault = RegistryFault(method, status, times)
+        return self._add_registry_fault("registry_fails", fault, status=status, method=method, times=times)
 
-    @incident
-    def registry_holds(self, method: str | None = None) -> Condition:
-        """Requests to the schema registry, all or those of one method, wait until the fault is removed."""
-        from pykbroker.testing.schema_registry import Trouble
+    @broker_fault
+    def registry_hangs(self, method: str | None = None) -> ActiveFault:
+        """Hold the schema registry's requests, or those with one HTTP method, until the fault is removed."""
+        return self._hold_registry("registry_hangs", method)
 
-        return self._has_trouble("registry_holds", Trouble(method, None, None), method=method)
+    def _hold_registry(self, kind: str, method: str | None) -> ActiveFault:
+        from pykbroker.testing.schema_registry import RegistryFault
+
+        return self._add_registry_fault(kind, RegistryFault(method, None, None), method=method)
+
+    def registry_holds(self, method: str | None = None) -> ActiveFault:
+        """The former name of `registry_hangs`.
+
+        :meta private:
+        """
+        return self._hold_registry("registry_holds", method)
+
+    meet_registry = apply_to_registry  # The former name.
 
 
-async def disconnect(lives: Lives, client_id: str | None) -> None:
-    for listener in lives.server.ports.listeners:
+FORMER_BROKER_FAULTS: dict[str, Callable[..., Any]] = {"registry_holds": Incidents.registry_holds}
+
+
+async def disconnect(supervisor: Supervisor, client_id: str | None) -> None:
+    for listener in supervisor.server.ports.listeners:
         for connection in list(listener.connections):
             context = connection.context
             if client_id is None or (context is not None and context.client_id == client_id):
                 connection.close()
 
 
-async def set_room(lives: Lives, has_room: bool) -> None:
-    for listener in lives.server.ports.listeners:
-        limits = limits_of(lives.server.config, listener.name)
-        listener.limits = limits if has_room else replace(limits, max_connections=0)
+async def accept_connections(supervisor: Supervisor, is_accepting: bool) -> None:
+    for listener in supervisor.server.ports.listeners:
+        limits = limits_of(supervisor.server.config, listener.name)
+        listener.limits = limits if is_accepting else replace(limits, max_connections=0)
 
 
-async def described(server: Server, group: str) -> AnyGroup:
-    """Raises: ValueError if there is no such group with members."""
-    found: AnyGroup | None = None
-    if server.metadata.image.topics.get(OFFSETS_TOPIC) is not None:  # else there was never a group
-        found = await contents.described_group(server, group)
-    if found is None or not found.members:
+async def require_group(server: Server, group: str) -> AnyGroup:
+    """Describe a group, or raise ValueError if it is missing or empty."""
+    description: AnyGroup | None = None
+    if server.metadata.image.topics.get(OFFSETS_TOPIC) is not None:  # Without it, no group has ever existed.
+        description = await contents.described_group(server, group)
+    if description is None or not description.members:
         raise ValueError(f"the group {group} has no members")
-    return found
+    return description
 
 
-async def expire_session(lives: Lives, group: str, client_id: str | None) -> None:
+async def expire_session(supervisor: Supervisor, group: str, client_id: str | None) -> None:
     from pykbroker.core.groups.commands import Leave, LeavingMember
     from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat, DescribedConsumer
     from pykbroker.core.groups.share.commands import DescribedSharer, ShareHeartbeat
     from pykbroker.core.groups.streams.commands import DescribedInstance, StreamsHeartbeat
 
-    found, groups = await described(lives.server, group), lives.server.groups
-    gone = [member for member in found.members if client_id in (None, member.client_id)]
-    if not gone:
-        raise ValueError(f"the group {group} has no member with the client id {client_id}")
+    description, groups = await require_group(supervisor.server, group), supervisor.server.groups
+    expired = [member for member in description.members if client_id in (None, member.client_id)]
+    if not expired:
+        raise ValueError(f"the group {group} has no member with the client ID {client_id}")
     classic = []
-    for member in gone:
+    for member in expired:
         if isinstance(member, DescribedSharer):
-            await groups.submit(group, ShareHeartbeat(group, member.member_id, LEAVES))
+            await groups.submit(group, ShareHeartbeat(group, member.member_id, LEAVE_EPOCH))
         elif isinstance(member, DescribedInstance):
             instance_id = member.instance.instance_id
             await groups.submit(
-                group, StreamsHeartbeat(group, member.member_id, LEAVES, instance_id=instance_id)
+                group, StreamsHeartbeat(group, member.member_id, LEAVE_EPOCH, instance_id=instance_id)
             )
         elif isinstance(member, DescribedConsumer) and not member.is_classic:
-            leaves = ConsumerHeartbeat(group, member.member_id, LEAVES, instance_id=member.instance_id)
-            await groups.submit(group, leaves)
+            leave = ConsumerHeartbeat(group, member.member_id, LEAVE_EPOCH, instance_id=member.instance_id)
+            await groups.submit(group, leave)
         else:
             classic.append(LeavingMember(member.member_id, member.instance_id))
     if classic:
         await groups.submit(group, Leave(group, tuple(classic)))
 
 
-async def rebalance(lives: Lives, group: str) -> None:
+async def rebalance(supervisor: Supervisor, group: str) -> None:
     from pykbroker.core.groups.commands import Join, JoinProtocol, Leave, LeavingMember
     from pykbroker.core.groups.consumer.commands import ConsumerGroupDescription, ConsumerHeartbeat
     from pykbroker.core.groups.share.commands import ShareGroupDescription, ShareHeartbeat
     from pykbroker.core.groups.streams.commands import StreamsGroupDescription, StreamsHeartbeat
     from pykbroker.core.groups.streams.records import Tasks
 
-    groups, found = lives.server.groups, await described(lives.server, group)
-    if isinstance(found, ShareGroupDescription):
-        topics = [topic for member in found.members for topic in member.topics]
-        await groups.submit(group, ShareHeartbeat(group, VISITOR, 0, VISITOR, topics=topics))
-        await groups.submit(group, ShareHeartbeat(group, VISITOR, LEAVES))
-        return
-    if isinstance(found, StreamsGroupDescription):
-        visitor = StreamsHeartbeat(group, VISITOR, 0, VISITOR, topology=found.topology, owned=Tasks())
-        await groups.submit(group, visitor._replace(rebalance_timeout_ms=VISIT_MS))
-        await groups.submit(group, StreamsHeartbeat(group, VISITOR, LEAVES))
-        return
-    if isinstance(found, ConsumerGroupDescription):
-        topics = [topic for member in found.members for topic in member.topics]
-        visit = ConsumerHeartbeat(
-            group, VISITOR, 0, VISITOR, rebalance_timeout_ms=VISIT_MS, topics=topics, owned={}
+    groups, description = supervisor.server.groups, await require_group(supervisor.server, group)
+    if isinstance(description, ShareGroupDescription):
+        topics = [topic for member in description.members for topic in member.topics]
+        await groups.submit(
+            group, ShareHeartbeat(group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topics=topics)
         )
-        await groups.submit(group, visit)
-        await groups.submit(group, ConsumerHeartbeat(group, VISITOR, LEAVES))
+        await groups.submit(group, ShareHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
         return
-    if not found.protocol_name:
-        return  # its members join at this moment
-    protocols = (JoinProtocol(found.protocol_name, b""),)
-    join = Join(group, "", None, VISITOR, "", VISIT_MS, VISIT_MS, found.protocol_type, protocols, VISITOR)
+    if isinstance(description, StreamsGroupDescription):
+        heartbeat = StreamsHeartbeat(
+            group, TEMPORARY_MEMBER, 0, TEMPORARY_MEMBER, topology=description.topology, owned=Tasks()
+        )
+        await groups.submit(group, heartbeat._replace(rebalance_timeout_ms=VISIT_MS))
+        await groups.submit(group, StreamsHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+        return
+    if isinstance(description, ConsumerGroupDescription):
+        topics = [topic for member in description.members for topic in member.topics]
+        consumer_heartbeat = ConsumerHeartbeat(
+            group,
+            TEMPORARY_MEMBER,
+            0,
+            TEMPORARY_MEMBER,
+            rebalance_timeout_ms=VISIT_MS,
+            topics=topics,
+            owned={},
+        )
+        await groups.submit(group, consumer_heartbeat)
+        await groups.submit(group, ConsumerHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
+        return
+    if not description.protocol_name:
+        return  # A rebalance is already in progress.
+    protocols = (JoinProtocol(description.protocol_name, b""),)
+    join = Join(
+        group,
+        "",
+        None,
+        TEMPORARY_MEMBER,
+        "",
+        VISIT_MS,
+        VISIT_MS,
+        description.protocol_type,
+        protocols,
+        TEMPORARY_MEMBER,
+    )
     join = join._replace(member_id=(await groups.submit(group, join)).member_id)
-    groups.post(group, join)  # answered when all have joined, or when it leaves
+    groups.post(group, join)  # Not awaited: it completes when all have rejoined, or when this member leaves.
     await groups.submit(group, Leave(group, (LeavingMember(join.member_id),)))
 
 
-async def transaction_of(server: Server, transactional_id: str) -> Transaction:
-    """Raises: ValueError if there is no such producer."""
+async def require_transaction(server: Server, transactional_id: str) -> Transaction:
+    """Return a producer's transaction state, or raise ValueError if the ID is unknown."""
     from pykbroker.core.transactions.commands import Describe
 
-    known = None
+    transaction = None
     if server.metadata.image.topics.get(TRANSACTION_STATE_TOPIC) is not None:
-        known = await server.transactions.submit(transactional_id, Describe(transactional_id))
-    if known is None:
-        raise ValueError(f"there is no producer with the transactional id {transactional_id}")
-    return known
+        transaction = await server.transactions.submit(transactional_id, Describe(transactional_id))
+    if transaction is None:
+        raise ValueError(f"there is no producer with the transactional ID {transactional_id}")
+    return transaction
 
 
-async def fence_producer(lives: Lives, transactional_id: str) -> None:
-    await transaction_of(lives.server, transactional_id)
-    await contents.fence_producer(lives.server, transactional_id)
+async def fence_producer(supervisor: Supervisor, transactional_id: str) -> None:
+    await require_transaction(supervisor.server, transactional_id)
+    await contents.fence_producer(supervisor.server, transactional_id)
 
 
-async def expire_transaction(lives: Lives, transactional_id: str) -> None:
+async def expire_transaction(supervisor: Supervisor, transactional_id: str) -> None:
     from pykbroker.core.transactions.commands import TimedOut
     from pykbroker.core.transactions.states import DECIDED, State
 
-    found = await transaction_of(lives.server, transactional_id)
-    if found.state is not State.ONGOING:
+    description = await require_transaction(supervisor.server, transactional_id)
+    if description.state is not State.ONGOING:
         raise ValueError(f"the producer {transactional_id} has no open transaction")
-    late = TimedOut(transactional_id, found.producer, found.started_ms)
-    lives.server.transactions.shard_for(transactional_id).tell(late)
+    timed_out = TimedOut(transactional_id, description.producer, description.started_ms)
+    supervisor.server.transactions.shard_for(transactional_id).tell(timed_out)
     while True:
-        now = await transaction_of(lives.server, transactional_id)
-        if now.state not in DECIDED and (now.state, now.started_ms) != (State.ONGOING, found.started_ms):
+        now = await require_transaction(supervisor.server, transactional_id)
+        if now.state not in DECIDED and (now.state, now.started_ms) != (
+            State.ONGOING,
+            description.started_ms,
+        ):
             return
         await trio.sleep(LOOK_AGAIN_S)
 
 
-async def lose_records(lives: Lives, topic: str, partition: int, before: int) -> None:
-    delete_records(lives.server.replicas.partition(topic, partition), before)
+async def lose_records(supervisor: Supervisor, topic: str, partition: int, before: int) -> None:
+    delete_records(supervisor.server.replicas.partition(topic, partition), before)

@@ -1,11 +1,11 @@
-"""What can happen to requests: a method for each kind of fault. The table in docs/faults.md is made from them."""
+"""The kinds of request faults, one method each. Their docstrings are the rows of the table in the API reference."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import wraps
-from inspect import signature
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, cast
+from inspect import signature, unwrap
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from pykbroker.testing import actions
 from pykbroker.testing.actions import Action
@@ -17,55 +17,68 @@ if TYPE_CHECKING:
     from pykbroker.testing.faults import Fault, Faults
 
 P = ParamSpec("P")
+M = TypeVar("M", bound=Callable[..., Any])
 
-MOST = 2**31 - 1
+MAX_AMOUNT = 2**31 - 1
 
 KINDS: dict[str, Callable[..., Any]] = {}
-"""By name: methods of `On` that return the Fault."""
+"""The methods of `RequestSelector` that add a fault, by name."""
+FORMER_REQUEST_FAULTS: dict[str, Callable[..., Any]] = {}
 
 
-def kind(make: Callable[Concatenate[On, P], Action]) -> Callable[Concatenate[On, P], Fault]:
-    """A method that says what is done, as one that adds the fault."""
+def request_fault(
+    make: Callable[Concatenate[RequestSelector, P], Action],
+) -> Callable[Concatenate[RequestSelector, P], Fault]:
+    """Turn a method that returns an action into one that adds a fault with that action."""
+    KINDS[make.__name__] = method = adding_fault(make.__name__, make)
+    return method
+
+
+def former_name(name: str, method: M) -> M:
+    """Return `method` under a former name. Its faults report that name as their kind, because programs compare it."""
+    FORMER_REQUEST_FAULTS[name] = adding_fault(name, unwrap(method))
+    return cast("M", FORMER_REQUEST_FAULTS[name])
+
+
+def adding_fault(kind: str, make: Callable[..., Action]) -> Callable[..., Fault]:
     parameters = signature(make)
 
     @wraps(make)
-    def method(self: On, *arguments: P.args, **named: P.kwargs) -> Fault:
-        __tracebackhide__ = True  # pytest shows the test's line
+    def method(self: RequestSelector, *arguments: Any, **keywords: Any) -> Fault:
+        __tracebackhide__ = True  # pytest then shows the test's line.
         try:
-            action = make(self, *arguments, **named)
+            action = make(self, *arguments, **keywords)
         except (TypeError, ValueError) as error:
             raise error.with_traceback(None) from None
-        given = parameters.bind(self, *arguments, **named).arguments
+        given = parameters.bind(self, *arguments, **keywords).arguments
         del given["self"]
-        return self.faults.add(make.__name__, given, self, action)
+        return self.faults.add(kind, given, self, action)
 
-    KINDS[make.__name__] = method
-    return cast("Callable[Concatenate[On, P], Fault]", method)
+    return method
 
 
-def code_of(error: str) -> ErrorCode:
-    """Raises: ValueError."""
-    found = ErrorCode.__members__.get(error)
-    if found is None or not found:
-        raise ValueError(f"{error!r} is not an error of Kafka's, as NOT_LEADER_OR_FOLLOWER is")
-    return found
+def parse_error_code(error: str) -> ErrorCode:
+    code = ErrorCode.__members__.get(error)
+    if code is None or not code:
+        raise ValueError(f"{error!r} is not the name of a Kafka error, such as NOT_LEADER_OR_FOLLOWER")
+    return code
 
 
 def amount(name: str, value: float) -> float:
-    """Raises: TypeError, ValueError for what is no amount of time or bytes."""
+    """Return `value` if it is a valid duration or size. Raise TypeError or ValueError otherwise."""
     __tracebackhide__ = True
     check_type(float, **{name: value})
-    if not 0 <= value <= MOST:
-        raise ValueError(f"{name} is 0 or more, and {MOST} at most")
+    if not 0 <= value <= MAX_AMOUNT:
+        raise ValueError(f"{name} must be between 0 and {MAX_AMOUNT}, not {value}")
     return value
 
 
-def all_of(code: ErrorCode, *apis: str) -> dict[str, ErrorCode]:
+def same_code(code: ErrorCode, *apis: str) -> dict[str, ErrorCode]:
     return dict.fromkeys(apis, code)
 
 
-READERS = ("Fetch", "ListOffsets", "OffsetForLeaderEpoch")
-MEMBERS = (
+READ_APIS = ("Fetch", "ListOffsets", "OffsetForLeaderEpoch")
+GROUP_APIS = (
     "JoinGroup",
     "SyncGroup",
     "Heartbeat",
@@ -74,145 +87,156 @@ MEMBERS = (
     "OffsetFetch",
     "TxnOffsetCommit",
 )
-TRANSACTIONS = ("InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn", "EndTxn")
+TRANSACTION_APIS = ("InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn", "EndTxn")
 
-NO_LEADER = all_of(ErrorCode.NOT_LEADER_OR_FOLLOWER, "Produce", *READERS) | {
+NO_LEADER = same_code(ErrorCode.NOT_LEADER_OR_FOLLOWER, "Produce", *READ_APIS) | {
     "Metadata": ErrorCode.LEADER_NOT_AVAILABLE
 }
-NO_TOPIC = all_of(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "Metadata", "Produce", *READERS)
-NO_TOPIC_RIGHTS = all_of(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Metadata", "Produce", *READERS)
-NO_GROUP_RIGHTS = all_of(ErrorCode.GROUP_AUTHORIZATION_FAILED, "FindCoordinator", *MEMBERS)
-NO_COORDINATOR = all_of(ErrorCode.NOT_COORDINATOR, *MEMBERS, *TRANSACTIONS) | {
+NO_TOPIC = same_code(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "Metadata", "Produce", *READ_APIS)
+TOPIC_UNAUTHORIZED = same_code(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Metadata", "Produce", *READ_APIS)
+GROUP_UNAUTHORIZED = same_code(ErrorCode.GROUP_AUTHORIZATION_FAILED, "FindCoordinator", *GROUP_APIS)
+NO_COORDINATOR = same_code(ErrorCode.NOT_COORDINATOR, *GROUP_APIS, *TRANSACTION_APIS) | {
     "FindCoordinator": ErrorCode.COORDINATOR_NOT_AVAILABLE
 }
-LOADING = all_of(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, *MEMBERS, *TRANSACTIONS)
+LOADING = same_code(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, *GROUP_APIS, *TRANSACTION_APIS)
 
 
-class On:
-    """Requests that are meant, and what can happen to them; see `Faults.on`."""
+class RequestSelector:
+    """The requests that `Faults.on` has selected. Each method adds a fault for them and returns the `Fault`."""
 
     def __init__(
-        self, faults: Faults, about: Filter, nth: int, times: int | None, probability: float, seed: int
+        self,
+        faults: Faults,
+        request_filter: Filter,
+        nth: int,
+        times: int | None,
+        probability: float,
+        seed: int,
     ) -> None:
         self.faults = faults
-        self.about = about
+        self.filter = self.about = request_filter  # `about` is the former name.
         self.nth, self.times = nth, times
         self.probability, self.seed = probability, seed
-        self.apis: frozenset[str] | None = None  # that the kind is about; None: all
+        # The APIs that this kind of fault applies to, or None for all.
+        self.apis: frozenset[str] | None = None
 
-    def _state(self, codes: Mapping[str, ErrorCode]) -> Action:
+    def _fail_by_api(self, codes: Mapping[str, ErrorCode]) -> Action:
         self.apis = frozenset(codes)
         return actions.fail_by_api(codes)
 
-    def _only(self, *apis: str) -> None:
+    def _restrict_to(self, *apis: str) -> None:
         self.apis = frozenset(apis)
 
-    # errors
-
-    @kind
+    @request_fault
     def fail(self, error: str) -> Action:
-        """The request is not carried out, and the answer is this error: any of Kafka's errors, by its name."""
-        return actions.fail(code_of(error))
+        """Respond with a Kafka error, given by name, without processing the request."""
+        return actions.fail(parse_error_code(error))
 
-    @kind
+    @request_fault
     def fail_after(self, error: str) -> Action:
-        """The request is carried out, but the answer is this error, such as REQUEST_TIMED_OUT after an append."""
-        return actions.fail(code_of(error), done=True)
+        """Process the request, but respond with an error, such as REQUEST_TIMED_OUT after an append."""
+        return actions.fail(parse_error_code(error), after=True)
 
-    @kind
+    @request_fault
     def leader_unavailable(self) -> Action:
-        """The partitions have no leader: reads and writes are refused, and Metadata names none."""
-        return self._state(NO_LEADER)
+        """Respond as if the partitions had no leader: NOT_LEADER_OR_FOLLOWER, and LEADER_NOT_AVAILABLE in Metadata."""
+        return self._fail_by_api(NO_LEADER)
 
-    @kind
+    @request_fault
     def unknown_topic(self) -> Action:
-        """The broker does not know the topic, as just after it was created, or after it was deleted."""
-        return self._state(NO_TOPIC)
+        """Respond with UNKNOWN_TOPIC_OR_PARTITION, as just after a topic was created or deleted."""
+        return self._fail_by_api(NO_TOPIC)
 
-    @kind
+    @request_fault
     def not_enough_replicas(self) -> Action:
-        """Fewer replicas are in sync than min.insync.replicas: producers with acks=all are refused."""
-        self._only("Produce")
+        """Reject writes with acks=all with NOT_ENOUGH_REPLICAS, as if the ISR were smaller than min.insync.replicas."""
+        self._restrict_to("Produce")
         return actions.when(lambda request: request.acks == -1, actions.fail(ErrorCode.NOT_ENOUGH_REPLICAS))
 
-    @kind
+    @request_fault
     def coordinator_unavailable(self) -> Action:
-        """The coordinator of groups and transactions has moved, and no broker knows where it is."""
-        return self._state(NO_COORDINATOR)
+        """Respond as if the group or transaction coordinator had moved: NOT_COORDINATOR, and COORDINATOR_NOT_AVAILABLE
+        in FindCoordinator.
+        """
+        return self._fail_by_api(NO_COORDINATOR)
 
-    @kind
+    @request_fault
     def coordinator_loading(self) -> Action:
-        """The coordinator is on this broker, and still loads its state."""
-        return self._state(LOADING)
+        """Respond with COORDINATOR_LOAD_IN_PROGRESS, as while a coordinator loads its state."""
+        return self._fail_by_api(LOADING)
 
-    @kind
+    @request_fault
     def topic_unauthorized(self) -> Action:
-        """The client is not authorized to use the topic."""
-        return self._state(NO_TOPIC_RIGHTS)
+        """Respond with TOPIC_AUTHORIZATION_FAILED."""
+        return self._fail_by_api(TOPIC_UNAUTHORIZED)
 
-    @kind
+    @request_fault
     def group_unauthorized(self) -> Action:
-        """The client is not authorized to use the group."""
-        return self._state(NO_GROUP_RIGHTS)
+        """Respond with GROUP_AUTHORIZATION_FAILED."""
+        return self._fail_by_api(GROUP_UNAUTHORIZED)
 
-    # time
-
-    @kind
+    @request_fault
     def delay(self, seconds: float) -> Action:
-        """The request is carried out after so many seconds. Later requests of the connection wait for it, as in Kafka."""
+        """Process the request after a delay. As in Kafka, later requests on the connection wait for it."""
         return actions.delay(amount("seconds", seconds))
 
-    @kind
-    def delay_answer(self, seconds: float) -> Action:
-        """The request is carried out at once, and answered after so many seconds."""
-        return actions.delay(amount("seconds", seconds), done=True)
+    @request_fault
+    def delay_response(self, seconds: float) -> Action:
+        """Process the request immediately, but delay the response."""
+        return actions.delay(amount("seconds", seconds), after=True)
 
-    @kind
+    @request_fault
     def trickle(self, seconds: float) -> Action:
-        """The answer arrives in small pieces, the last one after so many seconds."""
+        """Send the response in small pieces, spread over this time."""
         return actions.trickle(amount("seconds", seconds))
 
-    @kind
+    @request_fault
     def hold(self) -> Action:
-        """Requests wait until the fault is removed, and are then carried out, as by a broker that hangs for a while."""
+        """Hold requests until the fault is removed and then process them, like a broker that hangs for a while."""
         return actions.hold
 
-    @kind
+    @request_fault
     def throttle(self, milliseconds: int) -> Action:
-        """The answer says that the client exceeded a quota, and how long it has to wait."""
+        """Set the response's throttle time, as if the client had exceeded a quota."""
         return actions.throttle(int(amount("milliseconds", milliseconds)))
 
-    # connections
+    @request_fault
+    def close_connection(self) -> Action:
+        """Close the connection without processing the request."""
+        return actions.close_connection()
 
-    @kind
-    def cut(self) -> Action:
-        """The request is not carried out, and the connection ends without an answer."""
-        return actions.cut()
+    @request_fault
+    def close_connection_after(self) -> Action:
+        """Process the request, but close the connection instead of responding."""
+        return actions.close_connection(after=True)
 
-    @kind
-    def cut_after(self) -> Action:
-        """The request is carried out, but the connection ends before the answer."""
-        return actions.cut(done=True)
+    @request_fault
+    def blackhole(self) -> Action:
+        """Drop the request and ignore the connection until the client closes it, so that the client times out."""
+        return actions.blackhole()
 
-    @kind
-    def silence(self) -> Action:
-        """The request is not carried out, and the broker ignores the connection until the client closes it."""
-        return actions.silence()
+    @request_fault
+    def blackhole_after(self) -> Action:
+        """Process the request, but send no response, and ignore the connection until the client closes it."""
+        return actions.blackhole(after=True)
 
-    @kind
-    def silence_after(self) -> Action:
-        """The request is carried out, but the broker ignores the connection from then on until the client closes it."""
-        return actions.silence(done=True)
+    @request_fault
+    def truncate_response(self, size: int) -> Action:
+        """Send only the first `size` bytes of the response, and then close the connection."""
+        return actions.truncate_response(int(amount("size", size)))
 
-    @kind
-    def truncate(self, size: int) -> Action:
-        """So many bytes of the answer arrive, and then the connection ends."""
-        return actions.truncate(int(amount("size", size)))
-
-    # records
-
-    @kind
+    @request_fault
     def corrupt(self) -> Action:
-        """One byte of the fetched records is wrong, and so is their checksum."""
-        self._only("Fetch")
+        """Change one byte of the fetched records, so that their CRC check fails."""
+        self._restrict_to("Fetch")
         return actions.corrupt
+
+    cut = former_name("cut", close_connection)
+    cut_after = former_name("cut_after", close_connection_after)
+    delay_answer = former_name("delay_answer", delay_response)
+    silence = former_name("silence", blackhole)
+    silence_after = former_name("silence_after", blackhole_after)
+    truncate = former_name("truncate", truncate_response)
+
+
+On = RequestSelector  # The former name.

@@ -1,10 +1,6 @@
-"""Protected brokers for tests: who may log in, and what a client has to be told to do so, in the words of its library.
+"""SASL and TLS for test brokers: the broker's settings, and the matching settings for each client library.
 
-    @pytest.mark.kafka(sasl="SCRAM-SHA-512", tls=True)
-    def test_orders(kafka_broker):
-        producer = Producer(kafka_broker.client_settings())
-
-Certificates are made once for a process, in a folder that goes with it.
+Certificates are created once per process, in a temporary directory that is removed at exit.
 """
 
 from __future__ import annotations
@@ -28,7 +24,7 @@ USER, PASSWORD = "tester", "tester-secret"
 
 
 class Protection(NamedTuple):
-    """What a broker asks of its clients. sasl: the mechanism of their login, None for none. users: passwords by name."""
+    """What a broker requires of its clients. `sasl` is the mechanism or None, and `users` maps names to passwords."""
 
     sasl: str | None = None
     tls: bool = False
@@ -36,42 +32,42 @@ class Protection(NamedTuple):
 
     @property
     def protocol(self) -> str:
-        """By Kafka's name."""
+        """The security protocol."""
         if self.sasl is None:
             return "SSL" if self.tls else "PLAINTEXT"
         return "SASL_SSL" if self.tls else "SASL_PLAINTEXT"
 
     def settings(self) -> dict[str, str]:
-        """Of the broker, for the listener that has the protocol's name."""
-        found: dict[str, str] = {}
+        """Return the broker settings for a listener that is named after the protocol."""
+        settings: dict[str, str] = {}
         if self.tls:
-            made = certificates()
-            found |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": made.broker}
-            found |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": made.ca}
+            paths = certificates()
+            settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": paths.broker}
+            settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": paths.ca}
         if self.sasl is not None:
-            found["sasl.enabled.mechanisms"] = self.sasl
+            settings["sasl.enabled.mechanisms"] = self.sasl
             users = [f"{name}={quoted(password)}" for name, password in self.users.items()]
             if self.sasl == "PLAIN":
                 options = "".join(f" user_{user}" for user in users)
                 name = f"listener.name.{self.protocol.lower()}.plain.sasl.jaas.config"
-                found[name] = f"org.apache.kafka.common.security.plain.PlainLoginModule required{options};"
+                settings[name] = f"org.apache.kafka.common.security.plain.PlainLoginModule required{options};"
             else:
-                found["pykbroker.create.users"] = " ".join(users)
-        return found
+                settings["pykbroker.create.users"] = " ".join(users)
+        return settings
 
 
 def protection(sasl: str | None, tls: bool, users: Mapping[str, str] | None) -> Protection:
-    """Raises: ValueError for what nobody can log in by."""
+    """Validate the arguments of `Broker`, and apply the default user."""
     if sasl is not None and sasl not in MECHANISMS:
         raise ValueError(f"sasl={sasl!r}: give one of {', '.join(MECHANISMS)}")
     if users is not None and sasl is None:
-        raise ValueError("users log in only where sasl names a mechanism, such as SCRAM-SHA-512")
+        raise ValueError("users requires sasl; give a mechanism, such as sasl='SCRAM-SHA-512'")
     return Protection(sasl, tls, {USER: PASSWORD} if users is None else dict(users))
 
 
 @lru_cache(maxsize=1)
 def certificates() -> DevCertificates:
-    """Raises: StartError."""
+    """Return this process's development certificates. Raise StartError without the extra `auth`."""
     from pykbroker.machine.dev_certificates import make
 
     folder = tempfile.mkdtemp(prefix="pykbroker-tls-")
@@ -86,11 +82,8 @@ def certificates() -> DevCertificates:
         ) from error
 
 
-# -- what clients are told ------------------------------------------------------------------------------------------------
-
-
-class Login(NamedTuple):
-    """bootstrap: HOST:PORT. password: None without a login. ca: file with the certificate to trust, None without TLS."""
+class ClientConfig(NamedTuple):
+    """What a client needs to connect. `password` is None without SASL, and `ca`, the file to trust, without TLS."""
 
     bootstrap: str
     protocol: str
@@ -100,46 +93,48 @@ class Login(NamedTuple):
     ca: str | None
 
 
-def librdkafka(login: Login) -> dict[str, Any]:
-    found = {"bootstrap.servers": login.bootstrap, "security.protocol": login.protocol}
-    if login.password is not None:
-        found |= {"sasl.mechanism": login.mechanism or ""}
-        found |= {"sasl.username": login.user, "sasl.password": login.password}
-    if login.ca is not None:
-        found["ssl.ca.location"] = login.ca
-    return found
+def librdkafka(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap.servers": client.bootstrap, "security.protocol": client.protocol}
+    if client.password is not None:
+        settings |= {"sasl.mechanism": client.mechanism or ""}
+        settings |= {"sasl.username": client.user, "sasl.password": client.password}
+    if client.ca is not None:
+        settings["ssl.ca.location"] = client.ca
+    return settings
 
 
-def kafka_python(login: Login) -> dict[str, Any]:
-    found = {"bootstrap_servers": login.bootstrap, "security_protocol": login.protocol}
-    if login.password is not None:
-        found |= {"sasl_mechanism": login.mechanism or ""}
-        found |= {"sasl_plain_username": login.user, "sasl_plain_password": login.password}
-    if login.ca is not None:
-        found["ssl_cafile"] = login.ca
-    return found
+def kafka_python(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap_servers": client.bootstrap, "security_protocol": client.protocol}
+    if client.password is not None:
+        settings |= {"sasl_mechanism": client.mechanism or ""}
+        settings |= {"sasl_plain_username": client.user, "sasl_plain_password": client.password}
+    if client.ca is not None:
+        settings["ssl_cafile"] = client.ca
+    return settings
 
 
-def aiokafka(login: Login) -> dict[str, Any]:
-    found = kafka_python(login)
-    if login.ca is not None:
-        found["ssl_context"] = ssl.create_default_context(cafile=found.pop("ssl_cafile"))
-    return found
+def aiokafka(client: ClientConfig) -> dict[str, Any]:
+    settings = kafka_python(client)
+    if client.ca is not None:
+        settings["ssl_context"] = ssl.create_default_context(cafile=settings.pop("ssl_cafile"))
+    return settings
 
 
-def java(login: Login) -> dict[str, Any]:
-    found = {"bootstrap.servers": login.bootstrap, "security.protocol": login.protocol}
-    if login.password is not None:
-        module = "plain.Plain" if login.mechanism == "PLAIN" else "scram.Scram"
-        given = f"username={quoted(login.user)} password={quoted(login.password)}"
-        found["sasl.mechanism"] = login.mechanism or ""
-        found["sasl.jaas.config"] = f"org.apache.kafka.common.security.{module}LoginModule required {given};"
-    if login.ca is not None:
-        found |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": login.ca}
-    return found
+def java(client: ClientConfig) -> dict[str, Any]:
+    settings = {"bootstrap.servers": client.bootstrap, "security.protocol": client.protocol}
+    if client.password is not None:
+        module = "plain.Plain" if client.mechanism == "PLAIN" else "scram.Scram"
+        credentials = f"username={quoted(client.user)} password={quoted(client.password)}"
+        settings["sasl.mechanism"] = client.mechanism or ""
+        settings["sasl.jaas.config"] = (
+            f"org.apache.kafka.common.security.{module}LoginModule required {credentials};"
+        )
+    if client.ca is not None:
+        settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": client.ca}
+    return settings
 
 
-LIBRARIES: Mapping[str, Callable[[Login], dict[str, Any]]] = {
+LIBRARIES: Mapping[str, Callable[[ClientConfig], dict[str, Any]]] = {
     "confluent-kafka": librdkafka,
     "kafka-python": kafka_python,
     "aiokafka": aiokafka,
@@ -147,16 +142,16 @@ LIBRARIES: Mapping[str, Callable[[Login], dict[str, Any]]] = {
 }
 
 
-def client_settings(bootstrap: str, protection: Protection, library: str, user: str | None) -> dict[str, Any]:
-    """Raises: ValueError for a library or a user that is not known here."""
+def client_settings(bootstrap: str, security: Protection, library: str, user: str | None) -> dict[str, Any]:
+    """Return the settings for a client library. Raise ValueError for an unknown library or user."""
     __tracebackhide__ = True
     if library not in LIBRARIES:
-        raise ValueError(f"{library!r}: settings are known for {', '.join(LIBRARIES)}")
-    name = next(iter(protection.users), USER) if user is None else user
+        raise ValueError(f"unknown library {library!r}; give one of {', '.join(LIBRARIES)}")
+    name = next(iter(security.users), USER) if user is None else user
     password = None
-    if protection.sasl is not None:
-        if name not in protection.users:
-            raise ValueError(f"there is no user {name!r}; there are {', '.join(protection.users)}")
-        password = protection.users[name]
-    ca = certificates().ca if protection.tls else None
-    return LIBRARIES[library](Login(bootstrap, protection.protocol, protection.sasl, name, password, ca))
+    if security.sasl is not None:
+        if name not in security.users:
+            raise ValueError(f"there is no user {name!r}; the users are {', '.join(security.users)}")
+        password = security.users[name]
+    ca = certificates().ca if security.tls else None
+    return LIBRARIES[library](ClientConfig(bootstrap, security.protocol, security.sasl, name, password, ca))

@@ -1,4 +1,4 @@
-"""A Trio loop in a thread, for code in other threads that asks it to do something."""
+"""A Trio event loop in a background thread, on which other threads can run async functions."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ T = TypeVar("T")
 
 
 class Loop:
-    """Runs `main` until it ends, and calls that it is given as `ready` from there; returns then. Raises what `main` does.
+    """Runs `main(ready)` in a thread named `name`.
 
-    name: of the thread.
+    The constructor returns when `main` calls `ready`, or raises the exception that ended `main` before that.
     """
 
     def __init__(
@@ -31,57 +31,59 @@ class Loop:
         name: str = "pykbroker",
     ) -> None:
         self._main = main
-        self._process = os.getpid()
+        self._pid = os.getpid()
         self._clock = clock
         self._ready = threading.Event()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._nursery: trio.Nursery | None = None  # for what is asked, while `main` runs
+        self._nursery: trio.Nursery | None = None  # For calls from other threads, while `main` runs.
         self._failure: BaseException | None = None
         self._thread = OwnThread(target=self._run, name=name)
         self._thread.start()
         self._ready.wait()
         self._raise_failure()
 
-    def ask(
+    def call(
         self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any, timeout: float | None = None
     ) -> T:
-        """What `work` gives or raises, done on the loop. timeout: seconds of the machine's time.
+        """Run `work(*arguments)` on the loop and return its result. `timeout` is in real seconds.
 
-        Raises: trio.RunFinishedError after the end, TimeoutError.
+        Raises:
+            trio.RunFinishedError: The loop has ended.
+            TimeoutError: The work did not finish in time, and was cancelled.
         """
-        __tracebackhide__ = True  # pytest shows the test's line
-        if os.getpid() != self._process:
+        __tracebackhide__ = True  # pytest then shows the test's line.
+        if os.getpid() != self._pid:
             raise RuntimeError(
-                "this process was forked from the one that has the broker: ask the broker there, and give its"
-                " bootstrap_servers to what runs here"
+                "this process was forked from the one that runs the broker; call the broker's methods there,"
+                " and pass its bootstrap_servers to this process"
             )
-        answer: Future[T] = Future()
+        future: Future[T] = Future()
         scope = trio.CancelScope()
 
         async def run() -> None:
             with scope:
                 try:
-                    answer.set_result(await work(*arguments))
+                    future.set_result(await work(*arguments))
                 except Exception as error:
-                    answer.set_exception(error)
+                    future.set_exception(error)
                 finally:
-                    if not answer.done():
-                        answer.set_exception(trio.RunFinishedError("the broker has stopped"))
+                    if not future.done():
+                        future.set_exception(trio.RunFinishedError("the broker has stopped"))
 
-        def begin() -> None:
+        def spawn() -> None:
             if self._nursery is None:
-                answer.set_exception(trio.RunFinishedError("the broker has stopped"))
+                future.set_exception(trio.RunFinishedError("the broker has stopped"))
             else:
                 self._nursery.start_soon(run)
 
         assert self._token is not None
         try:
-            self._token.run_sync_soon(begin)
+            self._token.run_sync_soon(spawn)
         except trio.RunFinishedError:
             raise trio.RunFinishedError("the broker has stopped") from None
         try:
-            return answer.result(timeout)
-        except ApiError as error:  # a refusal: its way through the broker tells a test nothing
+            return future.result(timeout)
+        except ApiError as error:  # The traceback through the broker would not help a test's author.
             raise error.with_traceback(None) from None
         except TimeoutError:
             with suppress(trio.RunFinishedError):
@@ -89,7 +91,7 @@ class Loop:
             raise
 
     def end(self, stop: Callable[[], object]) -> None:
-        """Calls `stop` on the loop, which has to end `main`, and waits for that. Raises what ended it before."""
+        """Call `stop` on the loop, which must end `main`, and wait for the thread. Raise any exception that ended it."""
         if self._token is not None:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(stop)
@@ -101,7 +103,6 @@ class Loop:
         return not self._thread.is_alive()
 
     def wait(self) -> None:
-        """Until it has ended."""
         self._thread.join()
 
     def _run(self) -> None:
@@ -131,22 +132,22 @@ class Loop:
 
 
 def stood_still() -> str:
-    """What an error adds about a wait that took too long: what runs in the caller's own loop could do nothing meanwhile."""
-    import asyncio  # takes long, and who waits in vain has time
+    """Return a hint for a timeout message if the caller blocked its own event loop while it waited."""
+    import asyncio  # Imported late, because it is slow to import and needed only after a timeout.
 
     if trio.lowlevel.in_trio_run():
-        return "; this loop stood still meanwhile: wait with trio.to_thread.run_sync"
+        return "; the call blocked this event loop: wait with trio.to_thread.run_sync"
     try:
         asyncio.get_running_loop()
     except RuntimeError:
         return ""
-    return "; this event loop stood still meanwhile: wait with asyncio.to_thread"
+    return "; the call blocked this event loop: wait with asyncio.to_thread"
 
 
 def first_start_error(group: BaseExceptionGroup[BaseException]) -> StartError | None:
-    """The StartError in what a nursery gathered."""
+    """Return the first StartError in a nested exception group."""
     for error in group.exceptions:
-        found = first_start_error(error) if isinstance(error, BaseExceptionGroup) else error
-        if isinstance(found, StartError):
-            return found
+        candidate = first_start_error(error) if isinstance(error, BaseExceptionGroup) else error
+        if isinstance(candidate, StartError):
+            return candidate
     return None

@@ -1,12 +1,11 @@
-"""A network in memory between named hosts, with delays and cuts.
+"""An in-memory network of named hosts, with latency and partitions.
 
-Theory of operation. A connection is two `MemoryTransport`s, and a `Road` in either direction that carries events:
-bytes, the end of the stream, a reset. Events arrive in their order, each `delay` after it was sent; while the hosts
-are cut off from each other they wait, as TCP sends again until it gets through. Trio's loop brings them in when they
-are due (alarm.py); without a delay they arrive at once. What a transport holds unread or has under way is bounded, so
-that senders feel a slow receiver.
+A connection consists of two `MemoryTransport`s and one `Channel` per direction. A channel carries events: data, the end
+of the stream, or a reset. Events arrive in order, each `delay` after it was sent. During a partition they wait, as TCP
+retransmits until it gets through. An `Alarm` delivers them when they are due; without a delay they arrive immediately.
+A transport's unread and in-flight data is limited, so a slow receiver causes backpressure.
 
-As on a real host: a connection closed with unread bytes, or written to after the other side closed it, is reset.
+As on a real host, a connection is reset if it is closed with unread data, or written to after the peer has closed it.
 """
 
 from __future__ import annotations
@@ -32,95 +31,95 @@ from pykbroker.testing.sockets import (
     os_error,
 )
 
-EVERY_ADDRESS = ("", "0.0.0.0", "::")
-FIRST_PORT = 49152  # of those that are picked
+WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")
+FIRST_PORT = 49152  # The first ephemeral port.
 
 
 class MemoryNetwork:
-    """All hosts and what is under way between them. `host` gives what one of them sees.
+    """All hosts and the events in flight between them. `host` returns one host's `Network`.
 
-    delay: seconds from one host to another, asked anew for each event; no delay if None. tap: sees what is sent, before
-    it is under way.
+    Attributes:
+        delay: Returns the latency in seconds from one host to another. It is called for each event.
+        tap: Called with all data before it is sent.
     """
 
     def __init__(self, delay: Callable[[str, str], float] | None = None) -> None:
         self.delay = delay
         self.tap: Callable[[MemoryTransport, bytes], object] | None = None
         self.hosts: dict[str, MemoryHost] = {}
-        self.sources: dict[int, WatchedSocket] = {}  # open sockets by their number
+        self.sources: dict[int, WatchedSocket] = {}  # The open sockets by descriptor.
         self._last_number = 2
         self._cuts: set[tuple[str, str]] = set()
-        self._roads: dict[Road, None] = {}  # that have something under way
+        self._channels: dict[Road, None] = {}  # The channels with events in flight.
         self._due: list[tuple[float, int, Road]] = []
-        self._turns = 0
-        self._alarm = Alarm(self._bring)
+        self._sequence = 0
+        self._alarm = Alarm(self._deliver_due)
 
     def host(self, name: str) -> MemoryHost:
-        """The host of that name, made when it is first asked for, and anew after a crash."""
+        """Return the host with this name, creating it at first use and after a crash."""
         known = self.hosts.get(name)
         if known is None or known.is_gone:
             known = self.hosts[name] = MemoryHost(self, name)
         return known
 
     def cut(self, one: str, other: str, *, one_way: bool = False) -> None:
-        """Nothing gets from `one` to `other`, nor back unless one_way, until `heal`. Connections live on."""
+        """Partition the network between two hosts until `heal`, or only from `one` to `other`. Connections stay open."""
         self._cuts.add((one, other))
         if not one_way:
             self._cuts.add((other, one))
 
     def heal(self) -> None:
-        """Ends all cuts; what waited arrives."""
+        """End all partitions, and deliver the waiting events."""
         self._cuts.clear()
-        for road in self._roads:
-            self._plan(road)
+        for channel in self._channels:
+            self._schedule(channel)
 
     def add(self, source: WatchedSocket) -> int:
-        """The number of a new socket."""
+        """Register a socket and return its descriptor."""
         self._last_number += 1
         self.sources[self._last_number] = source
         return self._last_number
 
-    def send(self, road: Road, event: Callable[[], None]) -> None:
-        """Has `event` happen at the end of `road`."""
-        delay_s = self.delay(road.start, road.end) if self.delay is not None else 0.0
-        if not delay_s and not road.events and (road.start, road.end) not in self._cuts:
+    def send(self, channel: Road, event: Callable[[], None]) -> None:
+        """Run `event` at the far end of `channel`, after the latency."""
+        delay_s = self.delay(channel.start, channel.end) if self.delay is not None else 0.0
+        if not delay_s and not channel.events and (channel.start, channel.end) not in self._cuts:
             event()
         else:
-            self.put(road, delay_s, event)
+            self.put(channel, delay_s, event)
 
-    def put(self, road: Road, delay_s: float, event: Callable[[], None]) -> None:
-        """Behind all that is under way there."""
+    def put(self, channel: Road, delay_s: float, event: Callable[[], None]) -> None:
+        """Queue `event` after all events that are in flight on `channel`."""
         due = trio.current_time() + delay_s
-        road.events.append((max(due, road.events[-1][0]) if road.events else due, event))
-        if len(road.events) == 1:
-            self._roads[road] = None
-            self._plan(road)
+        channel.events.append((max(due, channel.events[-1][0]) if channel.events else due, event))
+        if len(channel.events) == 1:
+            self._channels[channel] = None
+            self._schedule(channel)
 
-    def _plan(self, road: Road) -> None:
-        self._turns += 1  # equal times: first come, first served
-        heapq.heappush(self._due, (road.events[0][0], self._turns, road))
-        if self._due[0][1] == self._turns:
-            self._alarm.ring_by(road.events[0][0])
+    def _schedule(self, channel: Road) -> None:
+        self._sequence += 1  # Keeps events with equal times in FIFO order.
+        heapq.heappush(self._due, (channel.events[0][0], self._sequence, channel))
+        if self._due[0][1] == self._sequence:
+            self._alarm.ring_by(channel.events[0][0])
 
-    def _bring(self) -> None:
-        """Brings in what is due."""
+    def _deliver_due(self) -> None:
         now = trio.current_time()
         while self._due and self._due[0][0] <= now:
-            road = heapq.heappop(self._due)[2]
-            if not road.events or road.events[0][0] > now:
-                continue  # planned twice, by `heal`
-            if (road.start, road.end) not in self._cuts:
-                road.events.popleft()[1]()
-                if road.events:
-                    self._plan(road)
+            channel = heapq.heappop(self._due)[2]
+            if not channel.events or channel.events[0][0] > now:
+                continue  # `heal` has scheduled it a second time.
+            if (channel.start, channel.end) not in self._cuts:
+                channel.events.popleft()[1]()
+                if channel.events:
+                    self._schedule(channel)
                 else:
-                    del self._roads[road]
+                    del self._channels[channel]
         if self._due:
             self._alarm.ring_by(self._due[0][0])
 
 
 class Road:
-    """One direction of a connection: what is under way, each event with the time at which it is due."""
+    """One direction of a connection, with its events in flight and their due times."""
 
     __slots__ = ("end", "events", "start")
 
@@ -131,7 +130,7 @@ class Road:
 
 
 class MemoryHost:
-    """The `Network` as one host sees it. Others reach it by its name, it reaches itself also as 127.0.0.1."""
+    """One host's `Network`. Other hosts reach it by name, and it reaches itself also at 127.0.0.1."""
 
     def __init__(self, network: MemoryNetwork, name: str) -> None:
         self.network = network
@@ -151,13 +150,13 @@ class MemoryHost:
     ) -> MemoryListeningSocket:
         if self.is_gone:
             raise os_error(errno.ENETDOWN)
-        if host not in (*LOOPBACK, *EVERY_ADDRESS, self.host_name):
+        if host not in (*LOOPBACK, *WILDCARD_ADDRESSES, self.host_name):
             raise os_error(errno.EADDRNOTAVAIL)
         if port in self.ports:
             raise os_error(errno.EADDRINUSE)
         port = port or self._pick_port()
-        found = self.ports[port] = MemoryListeningSocket(self, host, port)
-        return found
+        listening = self.ports[port] = MemoryListeningSocket(self, host, port)
+        return listening
 
     def _pick_port(self) -> int:
         self._last_port += 1
@@ -166,8 +165,9 @@ class MemoryHost:
         return self._last_port
 
     def crash(self) -> None:
-        """The process is gone: its ports are closed, its connections reset, and it makes no new ones. The next process
-        takes the host of this name from the network anew.
+        """Simulate the death of the process: close its ports, reset its connections and reject new ones.
+
+        The next process gets a new host object from `MemoryNetwork.host`.
         """
         self.is_gone = True
         for source in tuple(self.network.sources.values()):
@@ -178,20 +178,20 @@ class MemoryHost:
         return MemoryStream(await self.reach(host, port))
 
     async def reach(self, host: str, port: int) -> MemoryTransport:
-        """Waits as long as the two are cut off from each other."""
+        """Connect to a port. During a partition, this waits until it heals."""
         await trio.lowlevel.checkpoint()
         if self.is_gone:
             raise os_error(errno.ENETDOWN)
         target = self if host in LOOPBACK else self.network.hosts.get(host)
         if target is None:
-            raise socket.gaierror(socket.EAI_NONAME, f"no host of the memory network is called {host}")
+            raise socket.gaierror(socket.EAI_NONAME, f"the memory network has no host named {host}")
         local = (host if target is self else self.host_name, self._pick_port())
-        there, back = Road(self.host_name, target.host_name), Road(target.host_name, self.host_name)
-        near = MemoryTransport(self, there, local, (host, port))
-        answered: list[bool] = []
+        outbound, inbound = Road(self.host_name, target.host_name), Road(target.host_name, self.host_name)
+        near = MemoryTransport(self, outbound, local, (host, port))
+        outcome: list[bool] = []
 
-        def answer(accepted: bool) -> None:
-            answered.append(accepted)
+        def complete(accepted: bool) -> None:
+            outcome.append(accepted)
             near.tell()
 
         def arrive() -> None:
@@ -200,18 +200,18 @@ class MemoryHost:
             listening = target.ports.get(port)
             accepted = listening is not None and listening.takes(self.host_name)
             if accepted and listening is not None:
-                near.far = MemoryTransport(target, back, (host, port), local)
+                near.far = MemoryTransport(target, inbound, (host, port), local)
                 near.far.far = near
                 listening.offer(near.far)
-            self.network.send(back, partial(answer, accepted))
+            self.network.send(inbound, partial(complete, accepted))
 
         try:
-            self.network.send(there, arrive)
-            while near.is_open and not answered:
+            self.network.send(outbound, arrive)
+            while near.is_open and not outcome:
                 await near.wait_change()
-            if not near.is_open:  # this process is gone
+            if not near.is_open:  # This host has crashed.
                 raise os_error(errno.ENETDOWN)
-            if not answered[0]:
+            if not outcome[0]:
                 raise os_error(errno.ECONNREFUSED)
         except BaseException:
             near.crash()
@@ -227,13 +227,13 @@ class MemoryHost:
 
 
 class MemoryPoller:
-    """Calls back as an edge-triggered epoll does, in the order in which things happened."""
+    """Calls back like an edge-triggered epoll, in the order of the events."""
 
     def __init__(self, network: MemoryNetwork) -> None:
         self._network = network
         self._watched: dict[int, OnReady] = {}
-        self._ready: dict[int, bool] = {}  # number -> whether the stream has ended
-        self._idle: trio.lowlevel.Task | None = None  # waits in `run`
+        self._ready: dict[int, bool] = {}  # Maps a descriptor to whether its stream has ended.
+        self._idle: trio.lowlevel.Task | None = None  # The task that waits in `run`.
 
     def add(self, fd: int, on_ready: OnReady) -> None:
         self._watched[fd] = on_ready
@@ -265,13 +265,13 @@ class MemoryPoller:
                 await trio.lowlevel.checkpoint()
             else:
                 self._idle = trio.lowlevel.current_task()
-                await trio.lowlevel.wait_task_rescheduled(self._give_up)
+                await trio.lowlevel.wait_task_rescheduled(self._abort_wait)
             ready, self._ready = self._ready, {}
             for fd, ended in ready.items():
                 on_ready = self._watched.get(fd)
                 if on_ready is not None and called(on_ready, ended):
                     self.tell(fd, ended)
 
-    def _give_up(self, _raise_cancel: object) -> trio.lowlevel.Abort:
+    def _abort_wait(self, _raise_cancel: object) -> trio.lowlevel.Abort:
         self._idle = None
         return trio.lowlevel.Abort.SUCCEEDED

@@ -1,14 +1,9 @@
-"""The pytest plugin: fixtures with a real broker. pytest finds it by an entry point; docs/testing.md shows its use.
+"""The pytest plugin, which provides fixtures with a real broker. pytest finds it through an entry point.
 
-    def test_orders(kafka_broker, kafka_topic):
-        place_order(kafka_broker.bootstrap_servers, kafka_topic)
-        assert kafka_broker.records(kafka_topic, 1)
+One broker serves the entire session, or each pytest-xdist worker, and is cleared before each test in a millisecond or
+two. The report of a failed test lists the clients' requests, and pytest adds the broker's log.
 
-One broker serves the whole session (with pytest-xdist: one for each worker) and is cleared for each test, which takes a
-millisecond or two. `@pytest.mark.kafka(settings={...})` gives a test a broker of its own. When a test fails, its report
-says what its clients have asked; pytest adds what the broker logged, with all else that went to the standard logging.
-
-pytest imports this module in every project that has pykbroker, so it imports nothing heavy itself.
+pytest imports this module in every project that has pykbroker installed, so it imports nothing heavy itself.
 """
 
 from __future__ import annotations
@@ -31,12 +26,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-MOST_LINES = 100  # of requests in one test's report
-MOST_REQUESTS = 1000  # that are looked at for them
-LONGEST_LINE = 500  # characters
-REQUESTS = "Kafka requests"
-PEERS = re.compile(r"broker-\d+-")
-"""How the client ids of brokers begin, which ask each other all the time."""
+MAX_REPORT_LINES = 100
+MAX_REPORT_REQUESTS = 1000
+MAX_LINE_CHARS = 500
+SECTION_TITLE = "Kafka requests"
+INTER_BROKER_CLIENT_ID = re.compile(r"broker-\d+-")
+"""Matches the client IDs of inter-broker requests, which the report omits."""
 
 PACKAGES = ("pykbroker", "wire", "zk")
 
@@ -44,26 +39,26 @@ MARKER = (
     "kafka(settings, sasl, tls, users, emulate): give this test its own broker, with these Kafka settings, this"
     " authentication and the behavior of this Kafka release"
 )
-LOGIN = ("sasl", "tls", "users")
+SECURITY_ARGUMENTS = ("sasl", "tls", "users")
 EMULATE = "pykbroker.emulate"
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    leave_asserts_alone(pluginmanager)
+    disable_assert_rewriting(pluginmanager)
     parser.addini(
         "kafka_settings", "NAME=VALUE lines: settings of the broker of the Kafka fixtures", "linelist"
     )
     parser.addini("kafka_emulate", "the Apache Kafka release that the Kafka fixtures emulate, such as 3.9")
 
 
-def leave_asserts_alone(pluginmanager: pytest.PytestPluginManager) -> None:
-    """pytest rewrites the asserts of all packages that come with a plugin; nothing but their docstrings can forbid it.
+def disable_assert_rewriting(pluginmanager: pytest.PytestPluginManager) -> None:
+    """Exclude pykbroker's packages from assertion rewriting, which pytest applies to all packages that ship a plugin.
 
-    Here it would compile the whole broker at its first start, in several threads at once, which ends in a SystemError on
-    Python 3.11.
+    The only public opt-out is a marker in each module's docstring. Rewriting would compile the entire broker at its
+    first start, in several threads at once, which causes a SystemError on Python 3.11.
     """
     hook = pluginmanager.rewrite_hook
-    with suppress(AttributeError):  # the names are pytest's own
+    with suppress(AttributeError):  # These are private attributes of pytest.
         hook._must_rewrite.difference_update(PACKAGES)  # type: ignore[attr-defined]
         hook._marked_for_rewrite_cache.clear()  # type: ignore[attr-defined]
 
@@ -80,43 +75,48 @@ def pytest_report_header() -> str | None:
 
 @pytest.fixture(scope="session")
 def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
-    """The broker behind `kafka_broker`, for fixtures that live longer than a test. Nothing clears it for them."""
+    """The `Broker` that `kafka_broker` reuses, for session-scoped fixtures. It is not cleared for them."""
     from pykbroker.testing import Broker
 
-    with started(lambda: Broker(settings_of(request.config))) as broker:
+    with start_or_fail(lambda: Broker(settings_of(request.config))) as broker:
         yield broker
 
 
 @pytest.fixture
 def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
-    """A running Kafka broker without topics and groups; clients connect to `kafka_broker.bootstrap_servers`."""
-    own = marked(request.node)
-    if own is None:
+    """A running `Broker` that is cleared before each test. Clients connect to its `bootstrap_servers`.
+
+    `@pytest.mark.kafka(settings=, sasl=, tls=, users=, emulate=)` on a test, class or module gives each such test its
+    own broker with these arguments. The ini options `kafka_settings` (NAME=VALUE lines) and `kafka_emulate` apply to
+    all fixtures. In pytest.ini, put each setting and each comment on its own line.
+    """
+    marker_arguments = merge_markers(request.node)
+    if marker_arguments is None:
         broker: Broker = request.getfixturevalue("kafka_session_broker")
         broker.renew()
         yield broker
     else:
         from pykbroker.testing import Broker
 
-        settings = settings_of(request.config) | own.settings
-        with started(lambda: Broker(settings, **own.login)) as broker:
+        settings = settings_of(request.config) | marker_arguments.settings
+        with start_or_fail(lambda: Broker(settings, **marker_arguments.security)) as broker:
             yield broker
 
 
 @pytest.fixture
 def kafka_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """Three brokers of its own for each test, which may kill one: `kafka_cluster.kill(kafka_cluster.leader(topic))`."""
+    """A new `Cluster` of three brokers for each test. It takes the same marker as `kafka_broker`."""
     from pykbroker.testing import Cluster
 
-    own = marked(request.node) or Marked({}, {})
-    settings = settings_of(request.config) | own.settings
-    with started(lambda: Cluster(3, settings, **own.login)) as cluster:
+    marker_arguments = merge_markers(request.node) or MarkerArguments({}, {})
+    settings = settings_of(request.config) | marker_arguments.settings
+    with start_or_fail(lambda: Cluster(3, settings, **marker_arguments.security)) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def kafka_topic(kafka_broker: Broker, request: pytest.FixtureRequest) -> str:
-    """The name of a topic of one partition that this test alone has."""
+    """The name of a new topic with one partition on `kafka_broker`."""
     name = "".join(c if (c.isascii() and c.isalnum()) or c in "._-" else "-" for c in request.node.name)
     name = name[:200].strip("-.") or "topic"
     kafka_broker.create_topic(name)
@@ -148,50 +148,49 @@ def listed_settings(config: pytest.Config) -> dict[str, str]:
     return settings
 
 
-class Marked(NamedTuple):
-    """What the markers of a test ask for. login: as Broker has it."""
+class MarkerArguments(NamedTuple):
+    """The merged arguments of a test's markers. `security` holds `sasl`, `tls` and `users`."""
 
     settings: dict[str, str]
-    login: dict[str, Any]
+    security: dict[str, Any]
 
 
-def marked(item: pytest.Item) -> Marked | None:
-    """By all `kafka` markers of the test, its class and its module; None if there is none."""
+def merge_markers(item: pytest.Item) -> MarkerArguments | None:
+    """Merge the `kafka` markers of a test, its class and its module. Return None if there are none."""
     markers = list(item.iter_markers("kafka"))
     if not markers:
         return None
     from pykbroker.testing.given import settings_as_text
 
-    found = Marked({}, {})
-    for marker in reversed(markers):  # the closest last
+    merged = MarkerArguments({}, {})
+    for marker in reversed(markers):  # The closest marker wins.
         given: Mapping[str, object] = marker.kwargs.get("settings", {})
         if (
             marker.args
-            or marker.kwargs.keys() - {"settings", "emulate", *LOGIN}
+            or marker.kwargs.keys() - {"settings", "emulate", *SECURITY_ARGUMENTS}
             or not isinstance(given, Mapping)
         ):
             pytest.fail(
                 "@pytest.mark.kafka takes settings={...}, sasl=..., tls=..., users={...} and emulate=..., and nothing else",
                 pytrace=False,
             )
-        found.settings.update(settings_as_text(given))
-        found.settings.update(settings_as_text({EMULATE: marker.kwargs.get("emulate")}))
-        found.login.update({name: marker.kwargs[name] for name in LOGIN if name in marker.kwargs})
-    return found
+        merged.settings.update(settings_as_text(given))
+        merged.settings.update(settings_as_text({EMULATE: marker.kwargs.get("emulate")}))
+        merged.security.update(
+            {name: marker.kwargs[name] for name in SECURITY_ARGUMENTS if name in marker.kwargs}
+        )
+    return merged
 
 
-def started(make: Callable[[], T]) -> T:
-    """What the marker of a test asks for may make no sense; then its report says so, and nothing else."""
+def start_or_fail(make: Callable[[], T]) -> T:
+    """Call `make`. If the test's settings are invalid, fail the test with the cause and without a traceback."""
     from pykbroker.errors import StartError
 
     try:
         return make()
     except (StartError, ValueError) as error:
-        why = error
-    pytest.fail(f"no broker starts as this test wants it: {why}", pytrace=False)
-
-
-# -- the report of a failure ---------------------------------------------------------------------------------------------
+        cause = error
+    pytest.fail(f"cannot start a broker with this test's settings: {cause}", pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -199,12 +198,12 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     report = yield
     if report.failed:
         for title, broker in brokers_of(item):
-            report.sections.append((title, "\n".join(asked(broker.requests))))
+            report.sections.append((title, "\n".join(format_requests(broker.requests))))
     return report
 
 
 def brokers_of(item: pytest.Item) -> list[tuple[str, Broker]]:
-    """Those that the test had from a fixture or from KafkaMixin, each with the title of its requests."""
+    """Return the brokers that a test got from a fixture or from KafkaMixin, each with the title of its report section."""
     if "pykbroker.testing.broker" not in sys.modules:
         return []
     from pykbroker.testing.broker import Broker
@@ -212,20 +211,20 @@ def brokers_of(item: pytest.Item) -> list[tuple[str, Broker]]:
     arguments = getattr(item, "funcargs", {})
     if "kafka_cluster" in arguments:
         each = enumerate(arguments["kafka_cluster"].brokers)
-        return [(f"{REQUESTS} to broker {number}", broker) for number, broker in each]
+        return [(f"{SECTION_TITLE} to broker {number}", broker) for number, broker in each]
     known = (
         arguments.get("kafka_broker"),
         getattr(getattr(item, "instance", None), "kafka_broker", None),
         arguments.get("kafka_session_broker"),
     )
-    return [(REQUESTS, broker) for broker in known if isinstance(broker, Broker)][:1]
+    return [(SECTION_TITLE, broker) for broker in known if isinstance(broker, Broker)][:1]
 
 
-def asked(requests: Requests) -> list[str]:
-    """The latest requests of clients, a line for each, or for several in a row that look the same."""
+def format_requests(requests: Requests) -> list[str]:
+    """Return one line per recent client request, with consecutive identical lines merged."""
     rows = []
-    clients = [each for each in requests if not PEERS.match(each.client_id or "")]
-    for text, same in groupby(map(repr, clients[-MOST_REQUESTS:])):
+    clients = [each for each in requests if not INTER_BROKER_CLIENT_ID.match(each.client_id or "")]
+    for text, same in groupby(map(repr, clients[-MAX_REPORT_REQUESTS:])):
         count = len(list(same))
-        rows.append(text[:LONGEST_LINE] + (f" {count} times" if count > 1 else ""))
-    return rows[-MOST_LINES:] or ["none"]
+        rows.append(text[:MAX_LINE_CHARS] + (f" {count} times" if count > 1 else ""))
+    return rows[-MAX_REPORT_LINES:] or ["none"]

@@ -1,14 +1,15 @@
-"""Programs that outlive a test: what they did in the last one must not reach into the next.
+"""Keeps clients that outlive a test from carrying its state into the next one.
 
-Clearing a broker takes the topics and groups away from under the clients that stay connected. To them it is to look as a
-topic that was deleted and made anew looks on Kafka: they notice, and begin anew.
+Clearing a broker removes topics and groups while clients stay connected. To them, this must look like a topic that was
+deleted and recreated on Kafka: they notice it and start over. Three cases need help:
 
-- A member of a group that is gone learns so from its next heartbeat. Some clients (aiokafka) then commit where they were
-  once more, without a member id, before they join again. The new group is empty and would take that, and a record of the new
-  topic would never be read: so such a commit is refused until its connection has joined.
-- Members of the consumer protocol take a missing group for the end. They are told that it does not know them, and join.
-- Producers with a transactional id keep it. Their open transactions are aborted, and the next one begins as ever. librdkafka
-  then asks for minutes to write to a partition that it knows, until it looks for its topic: so that is made anew.
+- A member of a deleted group finds out at its next heartbeat. Some clients (aiokafka) then commit their old position
+  once more, without a member ID, before they rejoin. The new, empty group would accept that commit, and the client
+  would skip records of the new topic. So such a commit is rejected until its connection has rejoined.
+- Members of the consumer protocol treat GROUP_ID_NOT_FOUND as fatal. They get UNKNOWN_MEMBER_ID instead, and rejoin.
+- Producers keep their transactional IDs. Open transactions are aborted, and the next one starts normally. librdkafka
+  would then retry a partition that it remembers for minutes before it refreshes its metadata, so that topic is
+  recreated.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ from pykbroker.server.net.connection import Connection
 from pykbroker.testing.faults import done
 from wire.errors import ErrorCode
 
-Membership = tuple[Connection, str]  # connection, group
+Membership = tuple[Connection, str]  # A connection and a group ID.
 Handle = Callable[[Context, Any], Any]
 
 
 class LastTest:
-    """What clients may remember of it: groups and topics that are gone."""
+    """The group memberships and topics of the previous test, which clients may still remember."""
 
     def __init__(self) -> None:
         self._members: set[Membership] = set()
@@ -36,63 +37,65 @@ class LastTest:
         self._topics: frozenset[str] = frozenset()
 
     def ended(self, topics: Iterable[str]) -> None:
-        """The broker was cleared, and had these topics."""
-        known = self._former | self._members  # a client may sleep through a whole test
+        """Record that the broker was cleared, and which topics it had."""
+        known = self._former | self._members  # A client may be idle during an entire test.
         self._former, self._members = {each for each in known if not each[0].closed}, set()
         self._topics = frozenset(topics)
 
-    def around(self, bound: Bound) -> Handle:
-        """See api.dispatch.Around."""
-        kinds = {
-            "SyncGroup": self._sync,
-            "OffsetCommit": self._commit,
-            "ConsumerGroupHeartbeat": self._beat,
-            "AddPartitionsToTxn": self._add,
+    def wrap_handler(self, bound: Bound) -> Handle:
+        """Return the API's handler, wrapped if it is one of the three cases."""
+        wrappers = {
+            "SyncGroup": self._wrap_sync_group,
+            "OffsetCommit": self._wrap_offset_commit,
+            "ConsumerGroupHeartbeat": self._wrap_heartbeat,
+            "AddPartitionsToTxn": self._wrap_add_partitions,
         }
-        wrap = kinds.get(bound.api.name)
+        wrap = wrappers.get(bound.api.name)
         return bound.handle if wrap is None else wrap(bound)
 
-    def _sync(self, bound: Bound) -> Handle:
+    def _wrap_sync_group(self, bound: Bound) -> Handle:
         handle = bound.handle
 
-        def noted(ctx: Context, request: Any) -> Any:
+        def track_member(ctx: Context, request: Any) -> Any:
             membership = ctx.connection, request.group_id
             self._members.add(membership)
             self._former.discard(membership)
             return handle(ctx, request)
 
-        return noted
+        return track_member
 
-    def _commit(self, bound: Bound) -> Handle:
+    def _wrap_offset_commit(self, bound: Bound) -> Handle:
         handle = bound.handle
 
-        def checked(ctx: Context, request: Any) -> Any:
-            is_outside = request.generation_id_or_member_epoch < 0
-            if is_outside and (ctx.connection, request.group_id) in self._former:
-                raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, "the group that it was a member of is gone")
+        def reject_stale_commit(ctx: Context, request: Any) -> Any:
+            is_standalone = request.generation_id_or_member_epoch < 0
+            if is_standalone and (ctx.connection, request.group_id) in self._former:
+                raise ApiError(
+                    ErrorCode.UNKNOWN_MEMBER_ID, "the member's group was deleted when the broker was cleared"
+                )
             return handle(ctx, request)
 
-        return checked
+        return reject_stale_commit
 
-    def _beat(self, bound: Bound) -> Handle:
+    def _wrap_heartbeat(self, bound: Bound) -> Handle:
         handle = bound.handle
 
-        async def told(ctx: Context, request: Any) -> Any:
+        async def replace_error(ctx: Context, request: Any) -> Any:
             response = await done(handle, bound, ctx, request)
             if request.member_epoch > 0 and response.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
                 response.error_code = ErrorCode.UNKNOWN_MEMBER_ID
             return response
 
-        return told
+        return replace_error
 
-    def _add(self, bound: Bound) -> Handle:
+    def _wrap_add_partitions(self, bound: Bound) -> Handle:
         handle = bound.handle
 
-        async def prepared(ctx: Context, request: Any) -> Any:
+        async def recreate_topics(ctx: Context, request: Any) -> Any:
             known = ctx.broker.metadata.image.topics
             for topic in request.v3_and_below_topics:
                 if topic.name in self._topics and topic.name not in known:
                     await ctx.broker.controller.topic_auto_creation.ensure(topic.name)
             return await done(handle, bound, ctx, request)
 
-        return prepared
+        return recreate_topics

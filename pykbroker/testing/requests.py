@@ -1,10 +1,4 @@
-"""What clients have asked, decoded, for the assertions of a test.
-
-    produced = broker.requests.of(api="Produce", topic="orders")
-    assert produced[0].body.acks == -1
-
-The latest are kept, up to a number of requests and of bytes, so that a broker that runs for a long time takes no more.
-"""
+"""Records the decoded requests of clients, for a test's assertions."""
 
 from __future__ import annotations
 
@@ -21,19 +15,19 @@ from pykbroker.testing.given import check_type
 from pykbroker.testing.loop import stood_still
 
 APIS = frozenset(api.name for api in SERVED)
-MOST_REQUESTS = 10_000
-MOST_BYTES = 64 * 1024 * 1024
-USUAL_BYTES = 2 * 1024  # what a request without records takes about
-LONG_BYTES = 1024 * 1024  # and one that took long to read
+MAX_REQUESTS = 10_000
+MAX_BYTES = 64 * 1024 * 1024
+TYPICAL_REQUEST_BYTES = 2 * 1024  # The approximate size of a request without records.
+LARGE_REQUEST_BYTES = 1024 * 1024  # The estimate for a large request.
 ONLOOKER = "pykbroker-console"
-"""The client id of the console in the browser: whoever looks on changes no test. Its requests are not noted, and meet no
-faults."""
+"""The client ID of the web console and the schema registry. Its requests are neither recorded nor affected by faults,
+so observing a broker does not change a test.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """Which requests are meant; None: any. api: Kafka's name of the API ("Produce"); the others as in the request, which has
-    to name them all."""
+    """Selects the requests that match all fields that are not None. `api` is Kafka's name of the API, such as "Produce"."""
 
     api: str | None = None
     topic: str | None = None
@@ -43,49 +37,63 @@ class Filter:
     transactional_id: str | None = None
 
     def __str__(self) -> str:
-        """What has to fit."""
         given = [f"{name}={value}" for name, value in asdict(self).items() if value is not None]
         return ", ".join(given) or "any"
 
-    def takes(self, request: Request) -> bool:
+    def matches(self, request: Request) -> bool:
         return (
             self.api in (None, request.api)
             and self.client_id in (None, request.client_id)
             and (self.group is None or self.group in request.groups)
             and (self.transactional_id is None or self.transactional_id in request.transactional_ids)
-            and (not self.has_place or any(map(self.chooses, request.places)))
+            and (
+                not self.has_topic_or_partition or any(map(self.matches_partition, request.topic_partitions))
+            )
         )
 
     @property
-    def has_place(self) -> bool:
+    def has_topic_or_partition(self) -> bool:
         return self.topic is not None or self.partition is not None
 
-    def chooses(self, place: NamedPartition) -> bool:
-        """Is a fault meant for this partition of a request? One without partitions speaks of all."""
+    def matches_partition(self, place: NamedPartition) -> bool:
+        """Return whether a partition of a request is selected. An entry without a partition stands for all of its topic."""
         return self.topic in (None, place.topic) and (
             self.partition is None or place.partition in (None, self.partition)
         )
 
+    # The former names.
+    takes = matches
+    chooses = matches_partition
+    has_place = has_topic_or_partition
 
-def which(api: str | None, **about: Any) -> Filter:
-    """A misspelt API would be one that nobody asks for. Raises: TypeError, ValueError."""
+
+def which(api: str | None, **filters: Any) -> Filter:
+    """Create a filter. Reject an unknown API or a wrong type, which would otherwise never match."""
     __tracebackhide__ = True
-    check_type(int, partition=about.get("partition"))
-    check_type(str, api=api, **{name: value for name, value in about.items() if name != "partition"})
+    check_type(int, partition=filters.get("partition"))
+    check_type(str, api=api, **{name: value for name, value in filters.items() if name != "partition"})
     if api is not None and api not in APIS:
         from difflib import get_close_matches
 
-        near = get_close_matches(api, APIS, n=1)
-        what = f"nearest: {near[0]}" if near else f"there are {', '.join(sorted(APIS))}"
-        raise ValueError(f"{api} is not an API of this broker; {what}")
-    return Filter(api, **about)
+        similar = get_close_matches(api, APIS, n=1)
+        hint = f"did you mean {similar[0]}?" if similar else f"the APIs are {', '.join(sorted(APIS))}"
+        raise ValueError(f"{api} is not an API of this broker; {hint}")
+    return Filter(api, **filters)
 
 
 class Request:
-    """One request. api, version, client_id, at_ms: the broker's time when it came. peer: HOST:PORT of who sent it.
+    """A request that a client has sent.
 
-    body: with the fields of Kafka's message in snake_case (`body.acks`), as in wire/messages. faults: kinds of the faults
-    that it met. errors: names of those in its answer, each once; none yet while it waits for that.
+    Attributes:
+        api: Kafka's name of the API, such as "Produce".
+        version: The API version.
+        client_id: The client ID, or None.
+        peer: The client's HOST:PORT.
+        at_ms: The broker's time when the request arrived, in milliseconds since the Unix epoch.
+        body: The decoded request, with Kafka's field names in snake_case, such as `body.acks`.
+        faults: The kinds of the faults that affected it.
+        errors: The distinct error names in its response, such as "MESSAGE_TOO_LARGE". It is empty until the response
+            exists.
     """
 
     __slots__ = ("_names", "api", "at_ms", "body", "client_id", "errors", "faults", "peer", "size", "version")
@@ -113,92 +121,108 @@ class Request:
         self._names = names
 
     @property
-    def places(self) -> list[NamedPartition]:
-        """(topic, partition) of all that it names."""
+    def topic_partitions(self) -> list[NamedPartition]:
+        """The (topic, partition) pairs that the request names. The partition is None if it names only a topic."""
         return list(named_resources.places(self.body, self._names))
+
+    places = topic_partitions  # The former name.
 
     @property
     def topics(self) -> list[str]:
-        return list(dict.fromkeys(place.topic for place in self.places))
+        """The topics that the request names."""
+        return list(dict.fromkeys(entry.topic for entry in self.topic_partitions))
 
     @property
     def groups(self) -> list[str]:
+        """The groups that the request names."""
         return list(named_resources.groups(self.body))
 
     @property
     def transactional_ids(self) -> list[str]:
+        """The transactional IDs that the request names."""
         return list(named_resources.transactional_ids(self.body))
 
     def __repr__(self) -> str:
-        about = [f"{topic}" if index is None else f"{topic}-{index}" for topic, index in self.places[:5]]
-        about += self.groups[:5] + self.transactional_ids[:5]
-        met = f" ({', '.join(self.faults)})" if self.faults else ""
-        told = f": {', '.join(self.errors[:5])}" if self.errors else ""
-        who = self.client_id or self.peer
-        return f"<{' '.join([self.api, f'v{self.version}', *about])} from {who}{met}{told}>"
+        subjects = [
+            f"{topic}" if index is None else f"{topic}-{index}" for topic, index in self.topic_partitions[:5]
+        ]
+        subjects += self.groups[:5] + self.transactional_ids[:5]
+        faults = f" ({', '.join(self.faults)})" if self.faults else ""
+        errors = f": {', '.join(self.errors[:5])}" if self.errors else ""
+        client = self.client_id or self.peer
+        return f"<{' '.join([self.api, f'v{self.version}', *subjects])} from {client}{faults}{errors}>"
 
 
 class Requests:
-    """The latest requests, oldest first. The broker adds to them while a test looks.
+    """The recent requests of clients, oldest first: `broker.requests`. It supports iteration, indexing and `len`.
 
-    on_evict: called with each request that is dropped to make room, or by `clear`.
+    It holds at most 10,000 requests and about 64 MiB.
     """
 
     def __init__(self) -> None:
         self._all: deque[Request] = deque()
         self._bytes = 0
-        self._forgotten = 0
+        self._evicted_count = 0
+        # Called with each request that is dropped, because of the limits or by `clear`.
         self.on_evict: Callable[[Request], object] = lambda request: None
-        self._news = threading.Condition()
+        self._changed = threading.Condition()
 
     def add(self, request: Request) -> None:
-        with self._news:
+        """Record a request.
+
+        :meta private:
+        """
+        with self._changed:
             self._all.append(request)
             self._bytes += request.size
-            while len(self._all) > MOST_REQUESTS or self._bytes > MOST_BYTES:
+            while len(self._all) > MAX_REQUESTS or self._bytes > MAX_BYTES:
                 oldest = self._all.popleft()
                 self.on_evict(oldest)
                 self._bytes -= oldest.size
-                self._forgotten += 1
-            self._news.notify_all()
+                self._evicted_count += 1
+            self._changed.notify_all()
 
-    def of(self, api: str | None = None, **about: Any) -> list[Request]:
-        """Those of an API, topic, partition, group, client_id, transactional_id; see Filter. Raises: ValueError."""
+    def of(self, api: str | None = None, **filters: Any) -> list[Request]:
+        """Return the requests that match `api` and all `filters`: topic, partition, group, client_id, transactional_id."""
         __tracebackhide__ = True
-        return self._that_fit(which(api, **about))
+        return self._matching(which(api, **filters))
 
-    def _that_fit(self, wanted: Filter) -> list[Request]:
-        return [each for each in self if wanted.takes(each)]
+    def _matching(self, selection: Filter) -> list[Request]:
+        return [each for each in self if selection.matches(each)]
 
     def wait(
-        self, api: str | None = None, *, count: int = 1, timeout: float = 10.0, **about: Any
+        self, api: str | None = None, *, count: int = 1, timeout: float = 10.0, **filters: Any
     ) -> list[Request]:
-        """As `of`, when there are `count` of them. Raises: TimeoutError after so many seconds, ValueError."""
+        """Wait until `count` requests match as in `of`, and return all that match, or raise TimeoutError."""
         __tracebackhide__ = True
-        wanted = which(api, **about)
-        with self._news:
-            if not self._news.wait_for(lambda: len(self._that_fit(wanted)) >= count, timeout):
-                found = len(self._that_fit(wanted))
+        selection = which(api, **filters)
+        with self._changed:
+            if not self._changed.wait_for(lambda: len(self._matching(selection)) >= count, timeout):
+                found = len(self._matching(selection))
                 raise TimeoutError(
-                    f"{found} of {count} requests came in {timeout:g} s ({wanted}){stood_still()}"
+                    f"{found} of {count} requests arrived within {timeout:g} s ({selection}){stood_still()}"
                 )
-            return self._that_fit(wanted)
+            return self._matching(selection)
 
     def numbered(self) -> list[tuple[int, Request]]:
-        """Each with a number of its own, by which it can be found again."""
-        with self._news:
-            return list(enumerate(self._all, self._forgotten))
+        """Return each request with a sequence number that identifies it.
+
+        :meta private:
+        """
+        with self._changed:
+            return list(enumerate(self._all, self._evicted_count))
 
     def clear(self) -> None:
-        with self._news:
+        """Discard the recorded requests."""
+        with self._changed:
             for request in self._all:
                 self.on_evict(request)
-            self._forgotten += len(self._all)
+            self._evicted_count += len(self._all)
             self._all.clear()
             self._bytes = 0
 
     def __iter__(self) -> Iterator[Request]:
-        with self._news:
+        with self._changed:
             return iter(list(self._all))
 
     def __len__(self) -> int:
@@ -209,10 +233,10 @@ class Requests:
 
 
 def size_of(body: Any, is_long: bool) -> int:
-    """Bytes that it takes in memory, more or less: the records, and something for the rest."""
+    """Estimate a request's size in memory: its records, and a constant for the rest."""
     records = sum(
         len(partition.records or b"")
         for topic in getattr(body, "topic_data", ())
         for partition in topic.partition_data
     )
-    return records + (LONG_BYTES if is_long else USUAL_BYTES)
+    return records + (LARGE_REQUEST_BYTES if is_long else TYPICAL_REQUEST_BYTES)

@@ -1,7 +1,7 @@
-"""What can be asked at the control port (control.py), and who answers it.
+"""The routes of the control port (control.py). Their docstrings are the rows of the table in the API reference.
 
-Each function takes the broker that is meant and what was asked, and returns what becomes the answer's JSON. It raises what
-is wrong: HttpRefusal, ApiError, ValueError, StartError or TimeoutError.
+Each function takes the addressed broker and the request, and returns the JSON value of the response. It reports a
+failure by raising `HttpError`, ApiError, ValueError, StartError or TimeoutError.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from pykbroker.testing.further_brokers import FurtherBrokers
 from pykbroker.testing.requests import Filter, Request, Requests
 from wire.records.json_lines import plain_of, record_of
 
-MOST_REQUESTS = 1000  # in one answer
+MAX_REQUESTS = 1000
 MOST_RECORDS = 10_000
-MOST_RECORD_BYTES = 64 * 1024 * 1024
-USUAL_WAIT_S = 10.0
-LONGEST_WAIT_S = 60.0
-LONGEST_JUMP_DAYS = 100_000
-NOW = -1  # as the timestamp of a record that is written
+MAX_RECORD_BYTES = 64 * 1024 * 1024
+DEFAULT_WAIT_S = 10.0
+MAX_WAIT_S = 60.0
+MAX_ADVANCE = 100_000
+NOW = -1  # A timestamp that means the broker's time.
 
 
 class ControlRequest(NamedTuple):
-    """host: HOST:PORT by which this port is known there. rest: of the path. query, body: names and values."""
+    """`host` is the Host header, and `rest` holds the path segments after the route."""
 
     host: str
     rest: tuple[str, ...]
@@ -37,48 +37,57 @@ class ControlRequest(NamedTuple):
 
 
 def health(broker: Broker, _: ControlRequest) -> Any:
+    """Return `bootstrap_servers` as soon as the broker is ready."""
     return {"bootstrap_servers": broker.bootstrap_servers}
 
 
-def client_settings(broker: Broker, asked: ControlRequest) -> Any:
+def client_settings(broker: Broker, request: ControlRequest) -> Any:
+    """Return the settings that a client needs, for librdkafka or for `?library=java`. `user` selects a SASL user."""
     known = by_name.parameters(Broker.client_settings)
-    return broker.client_settings(**by_name.checked("client_settings", asked.query, known))
+    return broker.client_settings(**by_name.checked("client_settings", request.query, known))
 
 
 def schema_registry(broker: Broker, _: ControlRequest) -> Any:
+    """Return the `url` of the broker's schema registry."""
     return {"url": broker.schema_registry_url}
 
 
-def add_fault(broker: Broker, asked: ControlRequest) -> Any:
-    given = dict(asked.body)
+def add_fault(broker: Broker, request: ControlRequest) -> Any:
+    """Add a fault, and return it with its `id`. The body holds its `kind`, its arguments and those of `Faults.on`:
+    `{"kind": "fail", "error": "NOT_LEADER_OR_FOLLOWER", "api": "Produce", "nth": 3}`.
+    """
+    given = dict(request.body)
     fault = by_name.add(broker.faults, str(given.pop("kind", "")), given)
     return {"done": True} if fault is None else by_name.described(fault)
 
 
 def list_faults(broker: Broker, _: ControlRequest) -> Any:
+    """Return the active faults and their hit counts."""
     return [by_name.described(fault) for fault in broker.faults.list()]
 
 
-def remove_faults(broker: Broker, asked: ControlRequest) -> Any:
+def remove_faults(broker: Broker, request: ControlRequest) -> Any:
+    """Remove all faults, or one with `/faults/ID`."""
     faults = broker.faults.list()
-    if asked.rest:
-        faults = [fault for fault in faults if (str(fault.id),) == asked.rest]
+    if request.rest:
+        faults = [fault for fault in faults if (str(fault.id),) == request.rest]
         if not faults:
-            raise HttpRefusal(404, "there is no such fault; it may be over")
+            raise HttpRefusal(404, "there is no such fault; it may have been removed already")
         faults[0].remove()
     else:
         broker.faults.clear()
     return {"removed": len(faults)}
 
 
-def list_requests(broker: Broker, asked: ControlRequest) -> Any:
+def list_requests(broker: Broker, request: ControlRequest) -> Any:
+    """Return the latest 1,000 requests that match filters such as `?api=Produce&topic=orders`. `count=2` waits for two."""
     known = by_name.parameters(Requests.wait) | by_name.parameters(Filter.__init__)
-    del known["about"]
-    found = broker.requests.wait(**{"count": 0} | waiting("requests", asked, known))
-    return [told(each) for each in found[-MOST_REQUESTS:]]
+    del known["filters"]
+    matching = broker.requests.wait(**{"count": 0} | wait_arguments("requests", request, known))
+    return [request_as_json(each) for each in matching[-MAX_REQUESTS:]]
 
 
-def told(request: Request) -> Any:
+def request_as_json(request: Request) -> Any:
     return {
         "api": request.api,
         "version": request.version,
@@ -92,45 +101,53 @@ def told(request: Request) -> Any:
     }
 
 
-def forget_requests(broker: Broker, _: ControlRequest) -> Any:
+def clear_requests(broker: Broker, _: ControlRequest) -> Any:
+    """Discard the recorded requests."""
     broker.requests.clear()
     return {"done": True}
 
 
 def now(broker: Broker, _: ControlRequest) -> Any:
+    """Return the broker's time."""
     return {"now": broker.clock.now().isoformat()}
 
 
-def advance(broker: Broker, asked: ControlRequest) -> Any:
-    by = by_name.checked("advance", asked.body, by_name.parameters(type(broker.clock).advance))
-    if any(not 0 <= each <= LONGEST_JUMP_DAYS for each in by.values()):
-        raise ValueError(f"time goes forward, and by {LONGEST_JUMP_DAYS} units at most")
-    broker.clock.advance(**by)
-    return now(broker, asked)
+def advance(broker: Broker, request: ControlRequest) -> Any:
+    """Advance the broker's clock, and respond when everything that was due has finished: `{"days": 7}`."""
+    amounts = by_name.checked("advance", request.body, by_name.parameters(type(broker.clock).advance))
+    if any(not 0 <= each <= MAX_ADVANCE for each in amounts.values()):
+        raise ValueError(f"each of days, hours, minutes and seconds must be between 0 and {MAX_ADVANCE}")
+    broker.clock.advance(**amounts)
+    return now(broker, request)
 
 
 def list_topics(broker: Broker, _: ControlRequest) -> Any:
+    """Return the topics with their partition counts and settings."""
     return [topic._asdict() for topic in broker.topics.values()]
 
 
-def create_topic(broker: Broker, asked: ControlRequest) -> Any:
-    broker.create_topic(**by_name.checked("a topic", asked.body, by_name.parameters(Broker.create_topic)))
+def create_topic(broker: Broker, request: ControlRequest) -> Any:
+    """Create a topic: `{"name": "orders", "partitions": 3, "config": {"retention.ms": "1000"}}`."""
+    broker.create_topic(**by_name.checked("a topic", request.body, by_name.parameters(Broker.create_topic)))
     return {"done": True}
 
 
-def delete_topics(broker: Broker, asked: ControlRequest) -> Any:
-    names = asked.rest or tuple(broker.topics)
+def delete_topics(broker: Broker, request: ControlRequest) -> Any:
+    """Delete all topics, or one with `/topics/NAME`."""
+    names = request.rest or tuple(broker.topics)
     for name in names:
         broker.delete_topic(name)
     return {"deleted": len(names)}
 
 
-def produce(broker: Broker, asked: ControlRequest) -> Any:
-    """One record, as `pykbroker export` writes it, and as `list_records` returns it."""
-    topic = asked.body.get("topic")
+def produce(broker: Broker, request: ControlRequest) -> Any:
+    """Append a record and return its `offset`: `{"topic": "orders", "key": "42", "value": "a book"}`. The body may also
+    have `partition`, `timestamp` and `headers`.
+    """
+    topic = request.body.get("topic")
     if not isinstance(topic, str):
-        raise ValueError("a record needs the topic that it goes to")
-    partition, record, _ = record_of(asked.body, NOW)
+        raise ValueError("a record needs a topic")
+    partition, record, _ = record_of(request.body, NOW)
     offset = broker.produce(
         topic,
         record.value,
@@ -142,18 +159,22 @@ def produce(broker: Broker, asked: ControlRequest) -> Any:
     return {"offset": offset}
 
 
-def list_records(broker: Broker, asked: ControlRequest) -> Any:
-    found = broker.records(**waiting("records", asked, by_name.parameters(Broker.records)))
-    size = sum(len(each.key or b"") + len(each.value or b"") for each in found)
-    if len(found) > MOST_RECORDS or size > MOST_RECORD_BYTES:
-        most = f"{MOST_RECORDS} records and {MOST_RECORD_BYTES} bytes at most"
+def list_records(broker: Broker, request: ControlRequest) -> Any:
+    """Return the records of `?topic=orders`, up to 10,000. `count=2` waits for two. As in `pykbroker export`, data that
+    is not UTF-8 appears as `{"base64": "AAAAAAf/"}`.
+    """
+    matching = broker.records(**wait_arguments("records", request, by_name.parameters(Broker.records)))
+    size = sum(len(each.key or b"") + len(each.value or b"") for each in matching)
+    if len(matching) > MOST_RECORDS or size > MAX_RECORD_BYTES:
+        limit = f"{MOST_RECORDS} records and {MAX_RECORD_BYTES} bytes"
         raise HttpRefusal(
-            413, f"there are {len(found)} records of {size} bytes; here are {most}: use a consumer"
+            413,
+            f"the topic has {len(matching)} records of {size} bytes, but the limit is {limit}; use a consumer",
         )
-    return [as_json(record) for record in found]
+    return [record_as_json(record) for record in matching]
 
 
-def as_json(record: StoredRecord) -> dict[str, Any]:
+def record_as_json(record: StoredRecord) -> dict[str, Any]:
     return {
         "topic": record.topic,
         "partition": record.partition,
@@ -169,6 +190,7 @@ def as_json(record: StoredRecord) -> dict[str, Any]:
 
 
 def list_groups(broker: Broker, _: ControlRequest) -> Any:
+    """Return the groups with their members and committed offsets."""
     return [
         group._asdict()
         | {
@@ -181,43 +203,49 @@ def list_groups(broker: Broker, _: ControlRequest) -> Any:
     ]
 
 
-def wait_consumed(broker: Broker, asked: ControlRequest) -> Any:
-    broker.wait_consumed(**waiting("consumed", asked, by_name.parameters(Broker.wait_consumed)))
+def wait_consumed(broker: Broker, request: ControlRequest) -> Any:
+    """Wait until a group has committed all records of a topic: `?topic=orders&group=billing`."""
+    broker.wait_consumed(**wait_arguments("consumed", request, by_name.parameters(Broker.wait_consumed)))
     return {"done": True}
 
 
-def waiting(what: str, asked: ControlRequest, known: Mapping[str, Parameter]) -> dict[str, Any]:
-    """The query of a request that may wait, but not for ever."""
-    given = by_name.checked(what, asked.query, known)
-    return given | {"timeout": min(given.get("timeout", USUAL_WAIT_S), LONGEST_WAIT_S)}
+def wait_arguments(what: str, request: ControlRequest, known: Mapping[str, Parameter]) -> dict[str, Any]:
+    """Return the checked query parameters of a route that waits, with a limited timeout."""
+    given = by_name.checked(what, request.query, known)
+    return given | {"timeout": min(given.get("timeout", DEFAULT_WAIT_S), MAX_WAIT_S)}
 
 
 def reset(broker: Broker, _: ControlRequest) -> Any:
+    """Reset the broker between two tests, as `Broker.clear` does. The body is `{}`."""
     broker.clear()
     return {"done": True}
 
 
-# --- further brokers ----------------------------------------------------------------------------------------------------
+def start_broker(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+    """Start an additional broker, and return its `name`, `bootstrap_servers` and `control` URL. The optional fields are
+    `name`, `settings`, `sasl`, `tls` and `users`, as for `Broker`.
+    """
+    name = brokers.start(
+        **by_name.checked("a broker", request.body, by_name.parameters(FurtherBrokers.start))
+    )
+    return described(name, brokers.named(name), request)
 
 
-def start_broker(brokers: FurtherBrokers, asked: ControlRequest) -> Any:
-    name = brokers.start(**by_name.checked("a broker", asked.body, by_name.parameters(FurtherBrokers.start)))
-    return described(name, brokers.named(name), asked)
+def list_brokers(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+    """Return the additional brokers."""
+    return [described(name, broker, request) for name, broker in brokers.all().items()]
 
 
-def list_brokers(brokers: FurtherBrokers, asked: ControlRequest) -> Any:
-    return [described(name, broker, asked) for name, broker in brokers.all().items()]
-
-
-def described(name: str, broker: Broker, asked: ControlRequest) -> Any:
-    control = f"http://{asked.host}/brokers/{name}"
+def described(name: str, broker: Broker, request: ControlRequest) -> Any:
+    control = f"http://{request.host}/brokers/{name}"
     return {"name": name, "bootstrap_servers": broker.bootstrap_servers, "control": control}
 
 
-def end_brokers(brokers: FurtherBrokers, asked: ControlRequest) -> Any:
-    ended = sum(map(brokers.end, asked.rest or brokers.all()))
-    if asked.rest and not ended:
-        raise HttpRefusal(404, "there is no such broker; it may have ended")
+def stop_brokers(brokers: FurtherBrokers, request: ControlRequest) -> Any:
+    """Stop all additional brokers, or one with `/brokers/NAME`."""
+    ended = sum(map(brokers.end, request.rest or brokers.all()))
+    if request.rest and not ended:
+        raise HttpRefusal(404, "there is no such broker; it may have been stopped already")
     return {"ended": ended}
 
 
@@ -229,7 +257,7 @@ ROUTES: dict[str, Callable[[Broker, ControlRequest], Any]] = {
     "POST /faults": add_fault,
     "DELETE /faults": remove_faults,
     "GET /requests": list_requests,
-    "DELETE /requests": forget_requests,
+    "DELETE /requests": clear_requests,
     "GET /clock": now,
     "POST /clock/advance": advance,
     "GET /topics": list_topics,
@@ -244,7 +272,7 @@ ROUTES: dict[str, Callable[[Broker, ControlRequest], Any]] = {
 ROUTES_OF_BROKERS: dict[str, Callable[[FurtherBrokers, ControlRequest], Any]] = {
     "GET /brokers": list_brokers,
     "POST /brokers": start_broker,
-    "DELETE /brokers": end_brokers,
+    "DELETE /brokers": stop_brokers,
 }
 WITH_NAME = ("DELETE /faults", "DELETE /topics", "DELETE /brokers")
-"""Of one thing if its id or name comes next in the path, else of all."""
+"""The routes that apply to one item if its ID or name follows in the path, and otherwise to all."""

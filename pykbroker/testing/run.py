@@ -20,7 +20,7 @@ from pykbroker.testing.stack.spec import StackSpec, spec_of_options
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
-    from pykbroker.testing.control import Control
+    from pykbroker.testing.control import ControlPort
 
 BOOTSTRAP_VARIABLES = (
     "KAFKA_BOOTSTRAP_SERVERS",
@@ -89,7 +89,7 @@ def run(plan: RunPlan) -> int:
             if isinstance(error, FileNotFoundError):
                 raise StartError(f"{plan.command[0]}: command not found", NOT_FOUND) from None
             raise StartError(f"{plan.command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
-    if not stack.activity.has_clients and not (control and control.further.has_started_any):
+    if not stack.activity.has_clients and not (control and control.pool.has_started_any):
         report(
             f"warning: no client sent a request to {stack.bootstrap_servers}, so the command may have used another "
             "broker; read KAFKA_BOOTSTRAP_SERVERS in your tests, or give them the address with --export NAME or --port"
@@ -132,13 +132,13 @@ def _compose_spec(plan: RunPlan) -> StackSpec:
     return compose.spec
 
 
-def _open_control(stack: Stack, spec: StackSpec, port: int) -> Control:
+def _open_control(stack: Stack, spec: StackSpec, port: int) -> ControlPort:
     """The control port addresses the first broker. If there are several, each is also available at /brokers/NAME."""
-    from pykbroker.testing.control import Control  # the HTTP server is slow to import
+    from pykbroker.testing.control import ControlPort  # the HTTP server is slow to import
 
-    control = Control(stack.brokers[spec.clusters[0].brokers[0].name], port)
+    control = ControlPort(stack.brokers[spec.clusters[0].brokers[0].name], port)
     if len(stack.brokers) > 1:
-        control.further.permanent = stack.brokers
+        control.pool.permanent = stack.brokers
     stack.addresses.append(("control port", control.url))
     return control
 

@@ -1,4 +1,4 @@
-"""The schema registry of a test's broker, and what can be wrong with it."""
+"""The schema registry of a test broker, and its faults."""
 
 from __future__ import annotations
 
@@ -16,65 +16,68 @@ if TYPE_CHECKING:
     from pykbroker.registry.http.logins import Logins
     from pykbroker.testing.logins import Protection
 
-PATIENCE_S = 300.0
+MAX_HOLD_S = 300.0
 
 
-class Trouble:
-    """method: of the requests that have it; None: of all. status: their answer; None: they wait until `end`."""
+class RegistryFault:
+    """Fails requests with `status`, or holds them until `end` if that is None. A `method` of None selects all requests."""
 
     def __init__(self, method: str | None, status: int | None, times: int | None) -> None:
         self._method = None if method is None else method.upper()
         self._status = status
-        self._left = times
-        self._over = Event()
+        self._remaining = times
+        self._ended = Event()
         self._lock = Lock()
 
-    def meet(self, method: str) -> None:
-        """Raises: HttpRefusal."""
+    def apply(self, method: str) -> None:
+        """Apply the fault to a request. This may block or raise `HttpError`."""
         if self._method not in (None, method):
             return
         with self._lock:
-            if self._left == 0:
+            if self._remaining == 0:
                 return
-            if self._left is not None:
-                self._left -= 1
+            if self._remaining is not None:
+                self._remaining -= 1
         if self._status is None:
-            self._over.wait(PATIENCE_S)
+            self._ended.wait(MAX_HOLD_S)
         else:
-            raise HttpRefusal(self._status, "a fault that the test has asked for")
+            raise HttpRefusal(self._status, "injected fault")
 
     def end(self) -> None:
-        self._over.set()
+        self._ended.set()
 
 
 def registry_of(
-    servers: str, protection: Protection, port: int, host: str, meet: Callable[[str], None]
+    servers: str, security: Protection, port: int, host: str, before_request: Callable[[str], None]
 ) -> tuple[Registry, str]:
-    """It wants the login and the TLS that the broker wants. The URL has the first user. Raises: StartError."""
+    """Create a registry with the broker's authentication and TLS, and return it with its URL.
+
+    The URL contains the first user's credentials. `before_request` is called with each request's HTTP method.
+    """
     from pykbroker.testing.logins import certificates, client_settings
 
-    settings = client_settings(servers, protection, "java", None)
+    settings = client_settings(servers, security, "java", None)
     client = ClientSettings({name: str(value) for name, value in settings.items()})
     logins: Logins | None = None
     user = ""
-    if protection.sasl is not None:
+    if security.sasl is not None:
         from pykbroker.registry.http.logins import Logins
 
         logins = Logins(servers, client)
-        name, password = next(iter(protection.users.items()))
+        name, password = next(iter(security.users.items()))
         user = f"{quote(name, safe='')}:{quote(password, safe='')}@"
-    place = Place(host, port)
-    if protection.tls:
+    listener = Place(host, port)
+    if security.tls:
         import ssl
 
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         context.load_cert_chain(certificates().broker)
-        place = place._replace(tls=ServerTls(context))
+        listener = listener._replace(tls=ServerTls(context))
     registry = Registry(
         Way(servers, client, ONLOOKER),
-        place,
+        listener,
         is_alone=True,
         authenticator=logins,
-        before_request=lambda method, _: meet(method),
+        before_request=lambda method, _: before_request(method),
     )
     return registry, registry.url.replace("://", f"://{user}", 1)

@@ -1,6 +1,7 @@
-"""The sockets of the memory network: transports, streams over them, and ports that are listened on.
+"""The sockets of the in-memory network: transports, Trio streams over them, and listening ports.
 
-A `WatchedSocket` has a number instead of a descriptor; a poller watches it by that, a task waits for its next change.
+Each socket has a number in place of a file descriptor. A poller watches it by that number, or a task waits for its next
+change.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from pykbroker.testing.network import MemoryHost, MemoryPoller, Road
 
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
-WINDOW_BYTES = 256 * 1024  # unread or under way to one transport
+WINDOW_BYTES = 256 * 1024  # The limit of unread and in-flight data per direction.
 
 T = TypeVar("T")
 
@@ -32,7 +33,7 @@ def os_error(number: int) -> OSError:
 
 
 class WatchedSocket:
-    """A socket as pollers and waiting tasks see it."""
+    """The base class of sockets that a poller or a task can wait for."""
 
     def __init__(self, host: MemoryHost) -> None:
         self.owner = host
@@ -45,7 +46,7 @@ class WatchedSocket:
         return self._number
 
     def tell(self, ended: bool = False) -> None:
-        """Something has happened here."""
+        """Wake the socket's poller and waiting tasks."""
         self._changed.set()
         if self.poller is not None:
             self.poller.tell(self._number, ended)
@@ -55,13 +56,13 @@ class WatchedSocket:
         await self._changed.wait()
 
     def crash(self) -> None:
-        """The process that has it is gone."""
+        """Close the socket because its process has died."""
         self.close()
 
     def close(self) -> None:
         raise NotImplementedError
 
-    def _leave(self) -> None:
+    def _unregister(self) -> None:
         del self._network.sources[self._number]
         self._number = -1
         self.poller = None
@@ -69,19 +70,21 @@ class WatchedSocket:
 
 
 class MemoryTransport(WatchedSocket):
-    """One end of a connection, as a `Transport`; `MemoryStream` makes a Trio stream of it."""
+    """One end of a connection, as a `Transport`. `MemoryStream` wraps it as a Trio stream."""
 
-    def __init__(self, host: MemoryHost, road: Road, local: tuple[str, int], peer: tuple[str, int]) -> None:
+    def __init__(
+        self, host: MemoryHost, channel: Road, local: tuple[str, int], peer: tuple[str, int]
+    ) -> None:
         super().__init__(host)
         self.local_host, self.local_port = local
         self.peer_host, self.peer_port = peer
-        self.far: MemoryTransport | None = None  # the other end, once the connection has arrived there
-        self._road = road  # to it
+        self.far: MemoryTransport | None = None  # The other end, once the connection has reached it.
+        self._channel = channel  # To the other end.
         self._arrived = bytearray()
-        self._ended = False  # the other end sends no more
+        self._ended = False  # The other end sends no more.
         self._reset = False
-        self._room = WINDOW_BYTES  # what the other end takes now
-        self._short = False  # a send found no room; it is told when there is some
+        self._window = WINDOW_BYTES  # How many bytes the other end accepts now.
+        self._is_send_blocked = False  # A send did not fit, so this end is notified when the window opens.
 
     @property
     def is_open(self) -> bool:
@@ -89,40 +92,40 @@ class MemoryTransport(WatchedSocket):
 
     @property
     def _far_end(self) -> MemoryTransport:
-        assert self.far is not None, "nobody has a connection that has not come about"
+        assert self.far is not None, "the connection is not established"
         return self.far
 
     def receive(self, limit: int) -> bytes | None:
-        if not self._look():
+        if not self._has_data():
             return b"" if self._ended else None
         data = bytes(self._arrived[:limit])
-        self._took(len(data))
+        self._consume(len(data))
         return data
 
     def receive_into(self, target: memoryview) -> int | None:
-        if not self._look():
+        if not self._has_data():
             return 0 if self._ended else None
         count = min(len(target), len(self._arrived))
         target[:count] = self._arrived[:count]
-        self._took(count)
+        self._consume(count)
         return count
 
-    def _look(self) -> bool:
-        """Is there something to read? Raises: OSError."""
+    def _has_data(self) -> bool:
+        """Return whether data is available. Raise OSError if the socket is closed or was reset."""
         if not self.is_open:
             raise os_error(errno.EBADF)
         if self._reset:
             raise os_error(errno.ECONNRESET)
         return bool(self._arrived)
 
-    def _took(self, count: int) -> None:
+    def _consume(self, count: int) -> None:
         del self._arrived[:count]
-        self._far_end.give_room(count)
+        self._far_end.open_window(count)
 
-    def give_room(self, count: int) -> None:
-        self._room += count
-        if self._short:
-            self._short = False
+    def open_window(self, count: int) -> None:
+        self._window += count
+        if self._is_send_blocked:
+            self._is_send_blocked = False
             self.tell()
 
     def send(self, buffers: Sequence[Buffer], size: int) -> int:
@@ -130,64 +133,62 @@ class MemoryTransport(WatchedSocket):
             raise os_error(errno.EBADF)
         if self._reset:
             raise os_error(errno.EPIPE)
-        count = min(size, self._room)
-        self._short = count < size
+        count = min(size, self._window)
+        self._is_send_blocked = count < size
         if count:
-            self._room -= count
+            self._window -= count
             data = b"".join(buffers)[:count]
             if self._network.tap is not None:
                 self._network.tap(self, data)
-            self._network.send(self._road, partial(self._far_end.arrive, data))
+            self._network.send(self._channel, partial(self._far_end.arrive, data))
         return count
 
     def send_stored(self, stored: Stored, count: int) -> int:
         return self.send([stored.read(count)], count)
 
     def hold_up(self, seconds: float) -> None:
-        """What is sent from now on arrives after that time, while other connections go on: as when a packet is lost again
-        and again, or one of several ways between two hosts is broken.
-        """
-        self._network.put(self._road, seconds, lambda: None)
+        """Delay all later data by `seconds` on this connection only, as repeated packet loss or one broken route would."""
+        self._network.put(self._channel, seconds, lambda: None)
 
     def break_off_far_end(self) -> None:
-        """The other end finds the connection reset, in place of what is sent from now on."""
-        self._network.send(self._road, self._far_end.break_off)
+        """Reset the connection at the other end, which then receives no later data."""
+        self._network.send(self._channel, self._far_end.break_off)
 
-    def wants_room(self) -> bool:
-        """Does nothing fit now? Then this end is told when something does."""
-        self._short = self._room == 0 and not self._reset
-        return self._short
+    def is_window_full(self) -> bool:
+        """Return whether the send window is full. If so, this end is notified when it opens."""
+        self._is_send_blocked = self._window == 0 and not self._reset
+        return self._is_send_blocked
 
     def close(self) -> None:
         if not self.is_open:
             return
-        self._leave()
-        if self.far is not None and not self._reset:  # else nobody there knows of it, or not any more
-            self._network.send(self._road, self.far.break_off if self._arrived else self.far.end)
+        self._unregister()
+        if self.far is not None and not self._reset:  # Otherwise the other end does not exist, or no longer.
+            self._network.send(self._channel, self.far.break_off if self._arrived else self.far.end)
         self._arrived.clear()
 
-    # what comes from the other end
+    # The remaining methods are the events from the other end.
 
     def arrive(self, data: bytes) -> None:
         if self.is_open:
             self._arrived += data
             self.tell(self._ended)
         else:
-            self._network.send(self._road, self._far_end.break_off)
+            self._network.send(self._channel, self._far_end.break_off)
 
     def end(self) -> None:
         self._ended = True
         self.tell(ended=True)
 
     def break_off(self) -> None:
-        """The connection is reset; what was not read is lost."""
+        """Reset the connection and discard unread data."""
         self._reset = self._ended = True
         self._arrived.clear()
         self.tell(ended=True)
 
 
 class MemoryStream(trio.abc.Stream):
-    """A transport for who may wait."""
+    """A Trio stream over a `MemoryTransport`."""
 
     def __init__(self, transport: MemoryTransport) -> None:
         self.transport = transport
@@ -199,12 +200,12 @@ class MemoryStream(trio.abc.Stream):
         self._sending = True
         try:
             await trio.lowlevel.checkpoint()
-            left = memoryview(data)
+            unsent = memoryview(data)
             self._check_open()
-            while left:
-                count = self._attempt(partial(self.transport.send, [left], len(left)))
-                left = left[count:]
-                if left:
+            while unsent:
+                count = self._attempt(partial(self.transport.send, [unsent], len(unsent)))
+                unsent = unsent[count:]
+                if unsent:
                     await self.transport.wait_change()
         finally:
             self._sending = False
@@ -216,7 +217,7 @@ class MemoryStream(trio.abc.Stream):
         try:
             await trio.lowlevel.checkpoint()
             self._check_open()
-            while self.transport.wants_room():
+            while self.transport.is_window_full():
                 await self.transport.wait_change()
                 self._check_open()
         finally:
@@ -233,7 +234,7 @@ class MemoryStream(trio.abc.Stream):
             await trio.lowlevel.checkpoint_if_cancelled()
             receive = partial(self.transport.receive, limit)
             data = self._attempt(receive)
-            if data is not None:  # it is the caller's, who must not be cancelled now
+            if data is not None:  # Data was consumed, so the caller must not be cancelled now.
                 await trio.lowlevel.cancel_shielded_checkpoint()
             while data is None:
                 await self.transport.wait_change()
@@ -259,7 +260,7 @@ class MemoryStream(trio.abc.Stream):
 
 
 class MemoryListeningSocket(WatchedSocket, ListeningSocket):
-    """A port of a host. Its queue is not bounded."""
+    """A listening port with an unlimited backlog."""
 
     def __init__(self, owner: MemoryHost, host: str, port: int) -> None:
         super().__init__(owner)
@@ -267,7 +268,7 @@ class MemoryListeningSocket(WatchedSocket, ListeningSocket):
         self._queue: deque[MemoryTransport] = deque()
 
     def takes(self, from_host: str) -> bool:
-        """Do clients of that host get through to this address?"""
+        """Return whether clients on that host can reach this port."""
         return self.host not in LOOPBACK or from_host == self.owner.host_name
 
     def offer(self, transport: MemoryTransport) -> None:
@@ -291,7 +292,7 @@ class MemoryListeningSocket(WatchedSocket, ListeningSocket):
     def close(self) -> None:
         if self._number < 0:
             return
-        self._leave()
+        self._unregister()
         del self.owner.ports[self.port]
         for transport in self._queue:
             transport.close()

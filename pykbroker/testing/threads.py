@@ -1,4 +1,4 @@
-"""Blocking work without threads."""
+"""An implementation of `Threads` that uses no threads."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ Arguments = TypeVarTuple("Arguments")
 
 
 class InlineThreads:
-    """Does the work where it stands, on the loop: nothing runs beside it, so a run repeats exactly.
+    """Runs blocking work inline on the event loop. Nothing runs in parallel, so a run is deterministic.
 
-    takes_s: how long the next work takes. It is done somewhere in that time, and whoever asked for it goes on at the end, as
-    with a disk: what happens meanwhile may come too late for it. None: no time at all.
+    `takes_s` returns the virtual duration of the next job; by default, jobs take no time. The job runs partway through
+    that duration and its caller resumes at the end, as with a real disk, so the job can miss events that happen in the
+    meantime.
     """
 
     def __init__(self, takes_s: Callable[[], float] | None = None) -> None:
@@ -37,20 +38,20 @@ class InlineThreads:
             async with limiter or nullcontext():
                 await trio.sleep(takes_s / 4)
                 try:
-                    found = work(*arguments)
+                    result = work(*arguments)
                 finally:
                     await trio.sleep(takes_s * 3 / 4)
-        return found
+        return result
 
     async def run_apart(self, main: Callable[[], Awaitable[T]]) -> T:
         return await main()
 
     def worker(self, poller: object) -> None:
-        """There is none."""
+        """Return None, so that callers use `run`."""
 
     def for_each(self, work: Callable[[T], object], items: Iterable[T]) -> None:
         for item in items:
             work(item)
 
     def pause(self, seconds: float) -> None:
-        """Does nothing: time cannot pass while the loop stands."""
+        """Do nothing, because virtual time cannot pass while the loop is blocked."""

@@ -1,4 +1,4 @@
-"""Several brokers in one process, on one time and one network: a whole cluster that repeats from a seed.
+"""Runs several brokers in one process on a shared virtual clock and network, reproducibly from a seed.
 
     world = MemoryWorld(seed=7)
 
@@ -8,9 +8,9 @@
 
     world.run(main)
 
-Each host has a disk and randomness of its own. `kill` is what kill -9 does, `crash` what a power cut does; the next
-broker on that host takes its `world` anew. Whoever ran there before may still stop in its own time: nothing of it gets
-out any more.
+Each host has its own disk and random sequence. `Host.kill` simulates kill -9 and `Host.crash` a power failure. After
+either, the next broker must use the host's new `world`. The previous broker may take its time to stop, because it can
+no longer affect the disk or the network.
 """
 
 from __future__ import annotations
@@ -31,16 +31,17 @@ from pykbroker.testing.disk import MemoryDisk
 from pykbroker.testing.network import MemoryNetwork
 from pykbroker.testing.threads import InlineThreads
 
-scheduler: Any = _run  # it has no promises for others, and its types name none
+scheduler: Any = _run  # A private module of Trio, without type information for these names.
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
 
 class MemoryWorld:
-    """Hosts by their names.
+    """A simulated set of hosts.
 
-    delay: seconds from one host to another, as in `MemoryNetwork`. work_s: how long a host is busy with its disk, or with
-    other work that blocks, each time; None: it takes no time.
+    Args:
+        delay: Returns the latency in seconds from one host to another, as in `MemoryNetwork`.
+        work_s: Returns how long a host's next blocking job takes. By default, jobs take no time.
     """
 
     def __init__(
@@ -57,17 +58,17 @@ class MemoryWorld:
         self._hosts: dict[str, Host] = {}
 
     def host(self, name: str) -> Host:
-        """The host of that name, made when it is first asked for."""
+        """Return the host with this name, creating it at first use."""
         return self._hosts.get(name) or self._hosts.setdefault(name, Host(self, name))
 
     def run(self, main: Callable[[*Arguments], Awaitable[T]], *arguments: *Arguments) -> T:
-        """`trio.run` on this time, with the order of tasks decided by the seed."""
+        """Call `trio.run` on the virtual clock, with a task order that the seed determines."""
         with seeded_scheduler(self.seed), without_sockets():
             return trio.run(main, *arguments, clock=self.clock.for_trio)
 
 
 class Host:
-    """One machine of the memory world `owner`. world: for a broker that is started on it now. disk: what it has now."""
+    """One machine of a `MemoryWorld`. `world` is for the next broker that starts on it, and `disk` is its current disk."""
 
     def __init__(self, owner: MemoryWorld, name: str) -> None:
         self.name = name
@@ -81,27 +82,29 @@ class Host:
         self._starts += 1
         self.disk = disk
         disk.boot_id = f"{self.name} {self._crashes}"
-        clock = self.owner.clock.with_dice(f"{self.owner.seed} {self.name} {self._starts}")
+        clock = self.owner.clock.with_seed(f"{self.owner.seed} {self.name} {self._starts}")
         takes_s = None if self.owner.work_s is None else partial(self.owner.work_s, self.name)
         self.world = World(clock, disk, self.owner.network.host(self.name), InlineThreads(takes_s))
 
     def kill(self, disk: MemoryDisk | None = None) -> None:
-        """Its processes are gone. The disk has all that was written. disk: one that takes its place, such as an empty one
-        or an older copy (`MemoryDisk.after_kill`).
+        """Kill the host's processes. All written data survives.
+
+        `disk` replaces the host's disk, for example with an empty one or with an older copy from
+        `MemoryDisk.after_kill`.
         """
         self.owner.network.host(self.name).crash()
         self._boot(self.disk.after_kill() if disk is None else disk.after_kill())
 
-    def crash(self, dice: random.Random | None = None) -> None:
-        """The machine stops and starts again. Without dice the disk has only what was synced, else maybe more."""
+    def crash(self, rng: random.Random | None = None, *, dice: random.Random | None = None) -> None:
+        """Simulate a power failure and a reboot. Without `rng`, only synced data survives. `dice` is its former name."""
         self._crashes += 1
         self.owner.network.host(self.name).crash()
-        self._boot(self.disk.after_crash(dice))
+        self._boot(self.disk.after_crash(rng or dice))
 
 
 @contextmanager
 def seeded_scheduler(seed: int) -> Iterator[None]:
-    """Trio shuffles the tasks that can run; here in an order that repeats. (trio._core._run has these two for tests.)"""
+    """Make the order in which Trio runs ready tasks reproducible, using the hooks that Trio has for its own tests."""
     before = scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r
     scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r = True, random.Random(seed)
     try:
@@ -110,8 +113,8 @@ def seeded_scheduler(seed: int) -> Iterator[None]:
         scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r = before
 
 
-class NoSockets(scheduler.TheIOManager):  # type: ignore[misc]
-    """The machine's sockets are asked for news only when nothing can happen in the memory world any more."""
+class IdleOnlyIOManager(scheduler.TheIOManager):  # type: ignore[misc]
+    """An I/O manager that polls real sockets only when the simulation has nothing else to do."""
 
     __slots__ = ()
 
@@ -123,8 +126,8 @@ class NoSockets(scheduler.TheIOManager):  # type: ignore[misc]
             super().process_events(events)
 
 
-class QuickInstruments(dict[str, Any]):
-    """Trio asks at each step of each task whether an instrument wants to hear of it, and its own class answers in Python."""
+class FastInstruments(dict[str, Any]):
+    """A faster replacement for Trio's Instruments, whose lookup at each task step is written in Python."""
 
     data = property(lambda self: self)
     add_instrument = scheduler.Instruments.add_instrument
@@ -140,7 +143,7 @@ class QuickInstruments(dict[str, Any]):
 @contextmanager
 def without_sockets() -> Iterator[None]:
     before = scheduler.TheIOManager, scheduler.Instruments
-    scheduler.TheIOManager, scheduler.Instruments = NoSockets, QuickInstruments
+    scheduler.TheIOManager, scheduler.Instruments = IdleOnlyIOManager, FastInstruments
     try:
         yield
     finally:

@@ -59,7 +59,7 @@ def test_nobody_else_comes_in_and_users_outlive_a_test() -> None:
         broker.clear()
         for user in ("alice", "bob"):
             by_confluent_kafka(broker.client_settings(user=user))
-        with pytest.raises(ValueError, match="no user 'eve'; there are alice, bob"):
+        with pytest.raises(ValueError, match="no user 'eve'; the users are alice, bob"):
             broker.client_settings(user="eve")
 
 
@@ -81,5 +81,5 @@ def test_a_cluster_with_a_login() -> None:
 def test_what_nobody_can_log_in_by_is_refused() -> None:
     with pytest.raises(ValueError, match="give one of PLAIN"):
         Broker(sasl="SCRAM")
-    with pytest.raises(ValueError, match="only where sasl names a mechanism"):
+    with pytest.raises(ValueError, match="users requires sasl"):
         Broker(users={"alice": "x"})

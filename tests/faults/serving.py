@@ -75,7 +75,7 @@ def serve(
     config = BrokerConfig(
         {"listeners": "PLAINTEXT://b:9092", "log.retention.ms": "-1"} | SETTINGS | dict(settings or {})
     )
-    around = [served.faults.around]
+    around = [served.faults.wrap_handler]
     if rights is not None:
         around.append(guard(rights))
     broker = served.broker = Broker(config, PATHS, host.world, around=around)

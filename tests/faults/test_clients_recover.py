@@ -18,10 +18,10 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
     "fail": {"error": "COORDINATOR_NOT_AVAILABLE", "api": "FindCoordinator"},
     "fail_after": {"error": "NOT_ENOUGH_REPLICAS_AFTER_APPEND", "api": "Produce"},
     "delay": {"seconds": 0.01},
-    "delay_answer": {"seconds": 0.01},
+    "delay_response": {"seconds": 0.01},
     "trickle": {"seconds": 0.01},
     "throttle": {"milliseconds": 10},
-    "truncate": {"size": 20},
+    "truncate_response": {"size": 20},
     "disk_slow": {"seconds": 0.001},
     "expire_session": {"group": "g"},
     "rebalance": {"group": "g"},
@@ -35,8 +35,8 @@ FATAL = {
 }  # for the program that meets it
 LASTING = {
     "hold",
-    "silence",
-    "silence_after",
+    "blackhole",
+    "blackhole_after",
     "disk_full",
     "disk_unreadable",
     "flush_fails",

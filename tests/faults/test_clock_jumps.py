@@ -124,7 +124,7 @@ def test_producers(broker: Broker) -> None:
 @pytest.mark.skipif(
     not hasattr(confluent_kafka, "ShareConsumer"), reason="this version of the client has no share groups"
 )
-def test_a_share_consumer_keeps_what_it_has_taken(broker: Broker) -> None:
+def test_share_consumer_keeps_its_acquired_records(broker: Broker) -> None:
     member = confluent_kafka.ShareConsumer({"group.id": "s", "bootstrap.servers": broker.bootstrap_servers})
     member.subscribe(["t"])
     found: list[bytes | None] = []
@@ -137,7 +137,7 @@ def test_a_share_consumer_keeps_what_it_has_taken(broker: Broker) -> None:
     assert set(found) == {b"taken"}
 
 
-def test_a_login_that_has_an_end() -> None:
+def test_sasl_session_does_not_expire() -> None:
     with Broker({"connections.max.reauth.ms": 60_000}, sasl="SCRAM-SHA-256") as broker:
         broker.produce("t", "one")
         consumer = Consumer(GROUP | broker.client_settings())
@@ -198,7 +198,7 @@ def expired(broker: Broker) -> None:
     broker.faults.expire_transaction("shop")
 
 
-def test_a_transaction_that_cannot_be_ended(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_abort_times_out_if_it_cannot_be_written(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.testing.incidents.PATIENCE_S", 0.1)
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(PATIENCE_S)
@@ -210,8 +210,8 @@ def test_a_transaction_that_cannot_be_ended(broker: Broker, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("end", [expired, lambda broker: broker.faults.fence_producer("shop")])
-def test_a_transaction_ends_on_demand(broker: Broker, end: Callable[[Broker], None]) -> None:
-    with pytest.raises(ValueError, match="no producer with the transactional id shop"):
+def test_expire_transaction(broker: Broker, end: Callable[[Broker], None]) -> None:
+    with pytest.raises(ValueError, match="no producer with the transactional ID shop"):
         end(broker)
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(PATIENCE_S)

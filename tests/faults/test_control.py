@@ -24,7 +24,7 @@ from confluent_kafka.admin import AdminClient
 from pykbroker.cli.fault import fault
 from pykbroker.machine.web_server import LONGEST_HEAD, MOST_BODY_BYTES, MOST_CONNECTIONS
 from pykbroker.testing import Broker, Cluster, further_brokers, routes
-from pykbroker.testing.control import Control
+from pykbroker.testing.control import ControlPort
 from tests.faults.test_incidents import send
 from wire.framing import frame
 from wire.headers import build_request_header
@@ -40,13 +40,13 @@ def broker() -> Iterator[Broker]:
 
 
 @pytest.fixture
-def control(broker: Broker) -> Iterator[Control]:
-    with Control(broker) as running:
+def control(broker: Broker) -> Iterator[ControlPort]:
+    with ControlPort(broker) as running:
         yield running
     broker.clear()
 
 
-def ask(control: Control, method: str, path: str, body: Any = None, /, **headers: str) -> tuple[int, Any]:
+def ask(control: ControlPort, method: str, path: str, body: Any = None, /, **headers: str) -> tuple[int, Any]:
     """Status and answer."""
     connection = HTTPConnection("127.0.0.1", control.port, timeout=PATIENCE_S)
     try:
@@ -58,7 +58,7 @@ def ask(control: Control, method: str, path: str, body: Any = None, /, **headers
         connection.close()
 
 
-def test_faults_requests_time_and_topics(broker: Broker, control: Control) -> None:
+def test_faults_requests_time_and_topics(broker: Broker, control: ControlPort) -> None:
     assert ask(control, "GET", "/health") == (200, {"bootstrap_servers": broker.bootstrap_servers})
     assert (
         ask(control, "POST", "/topics", {"name": "t", "partitions": 2, "config": {"retention.ms": 1000}})[0]
@@ -89,7 +89,7 @@ def test_faults_requests_time_and_topics(broker: Broker, control: Control) -> No
     assert (ask(control, "GET", "/faults")[1], ask(control, "GET", "/topics")[1]) == ([], [])
 
 
-def test_records_and_groups(broker: Broker, control: Control) -> None:
+def test_records_and_groups(broker: Broker, control: ControlPort) -> None:
     """What a test puts into topics, what is there after its program ran, and how far the program's group is."""
     record = {
         "topic": "t",
@@ -126,7 +126,7 @@ def test_records_and_groups(broker: Broker, control: Control) -> None:
 @pytest.mark.parametrize(
     ("body", "said"),
     [
-        ({"value": "x"}, "needs the topic"),
+        ({"value": "x"}, "needs a topic"),
         ({"topic": "t", "key": "x"}, "this is not a record"),
         ({"topic": "t", "value": {"a": 1}}, "write nested JSON as a string"),
         ({"topic": "t", "value": "x", "key": {"base64": "/w"}}, "key is not valid base64"),
@@ -134,12 +134,12 @@ def test_records_and_groups(broker: Broker, control: Control) -> None:
         ({"topic": "t", "values": ["x"]}, "this is not a record"),
     ],
 )
-def test_no_record_is_made_of_what_is_none(control: Control, body: Any, said: str) -> None:
+def test_invalid_record_is_rejected(control: ControlPort, body: Any, said: str) -> None:
     status, answer = ask(control, "POST", "/records", body)
     assert (status, said in answer["error"], ask(control, "GET", "/topics")[1]) == (400, True, [])
 
 
-def test_what_a_fault_of_the_disk_does_to_records_is_no_bug(control: Control) -> None:
+def test_disk_fault_is_not_an_internal_error(control: ControlPort) -> None:
     record = {"topic": "t", "value": "x"}
     assert ask(control, "POST", "/records", record)[0] == 200
     for kind, *asked in (
@@ -152,15 +152,15 @@ def test_what_a_fault_of_the_disk_does_to_records_is_no_bug(control: Control) ->
         assert ask(control, "DELETE", "/faults")[0] == 200
 
 
-def test_all_faults_are_removed_whichever_came_first(control: Control) -> None:
+def test_all_faults_are_removed_in_any_order(control: ControlPort) -> None:
     """A broker that is down cannot start while its disk is full."""
     for kind in ("down", "disk_full"):
         assert ask(control, "POST", "/faults", {"kind": kind})[0] == 200
     assert ask(control, "DELETE", "/faults") == (200, {"removed": 2})
 
 
-def test_an_answer_has_not_all_records_of_a_large_topic(
-    broker: Broker, control: Control, monkeypatch: pytest.MonkeyPatch
+def test_record_listing_is_limited(
+    broker: Broker, control: ControlPort, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(routes, "MOST_RECORDS", 2)
     broker.produce("t", "a", "b")
@@ -170,7 +170,7 @@ def test_an_answer_has_not_all_records_of_a_large_topic(
     assert (status, "use a consumer" in answer["error"]) == (413, True)
 
 
-def test_each_suite_has_a_broker(broker: Broker, control: Control) -> None:
+def test_additional_brokers_are_independent(broker: Broker, control: ControlPort) -> None:
     """Ten at once, as parallel classes of tests would start them, and what one of them does is no other's business."""
     given = [{"name": f"org.shop.Test${n}", "settings": {"num.partitions": n}} for n in range(1, 11)]
     with ThreadPoolExecutor(10) as suites:
@@ -197,12 +197,12 @@ def test_each_suite_has_a_broker(broker: Broker, control: Control) -> None:
     assert (len(listed), again in listed, told[2] in listed) == (10, True, False)
     assert ask(control, "DELETE", paths[0].replace("$", "%24")) == (200, {"ended": 1})
     assert ask(control, "DELETE", paths[0])[0] == 404
-    assert ask(control, "POST", f"{paths[0]}/faults", {"kind": "cut"})[0] == 404
+    assert ask(control, "POST", f"{paths[0]}/faults", {"kind": "close_connection"})[0] == 404
     assert ask(control, "DELETE", "/brokers") == (200, {"ended": 9})
     assert (ask(control, "GET", "/brokers")[1], broker.is_running) == ([], True)
 
 
-def test_a_login_by_tls(control: Control) -> None:
+def test_additional_broker_with_sasl_and_tls(control: ControlPort) -> None:
     asked = {"sasl": "SCRAM-SHA-256", "tls": True, "users": {"alice": "her password"}}
     path = urlsplit(ask(control, "POST", "/brokers", asked)[1]["control"]).path
     assert "alice" in ask(control, "GET", f"{path}/client_settings?library=java")[1]["sasl.jaas.config"]
@@ -221,7 +221,7 @@ def connected(bootstrap_servers: str) -> Iterator[None]:
         yield
 
 
-def test_forgotten_brokers_make_room(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unused_brokers_are_evicted(control: ControlPort, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(further_brokers, "MOST_BROKERS", 2)
 
     def start() -> tuple[int, str]:
@@ -238,24 +238,24 @@ def test_forgotten_brokers_make_room(control: Control, monkeypatch: pytest.Monke
         assert names() == ["1", "3"]
         with connected(third):
             status, said = start()
-            assert (status, "end one" in said, names()) == (409, True, ["1", "3"])
+            assert (status, "stop one" in said, names()) == (409, True, ["1", "3"])
 
 
 @pytest.mark.parametrize(
     ("body", "said"),
     [
-        ({"name": "a/b"}, "a letter, and then"),
-        ({"name": "1"}, "a letter, and then"),
+        ({"name": "a/b"}, "a letter followed by"),
+        ({"name": "1"}, "a letter followed by"),
         ({"settings": {"num.partition": 3}}, "nearest: num.partitions"),
         ({"settings": {"num.partitions": "x"}}, "not a whole number"),
-        ({"settings": ["num.partitions=3"]}, "settings is a JSON object"),
+        ({"settings": ["num.partitions=3"]}, "settings must be a JSON object"),
         ({"num.partitions": 3}, "it takes name, settings"),
-        ({"tls": "yes"}, "tls is true or false"),
+        ({"tls": "yes"}, "tls must be true or false"),
         ({"sasl": "GSSAPI"}, "give one of PLAIN"),
-        ({"users": {"alice": "x"}}, "only where sasl names a mechanism"),
+        ({"users": {"alice": "x"}}, "users requires sasl"),
     ],
 )
-def test_no_broker_for_what_makes_no_sense(control: Control, body: Any, said: str) -> None:
+def test_invalid_broker_arguments_are_rejected(control: ControlPort, body: Any, said: str) -> None:
     status, answer = ask(control, "POST", "/brokers", body)
     assert (status, said in answer["error"], ask(control, "GET", "/brokers")[1]) == (400, True, [])
 
@@ -265,16 +265,16 @@ def test_no_broker_for_what_makes_no_sense(control: Control, body: Any, said: st
     [
         ({"kind": "nonsense"}, "not a kind of fault"),
         ({"kind": "fail"}, "needs error"),
-        ({"kind": "fail", "error": "NONE"}, "not an error of Kafka's"),
-        ({"kind": "cut", "api": "Prduce"}, "not an API"),
-        ({"kind": "cut", "colour": "red"}, "takes no colour"),
-        ({"kind": "cut", "nth": 1.5}, "nth is a whole number"),
-        ({"kind": "cut", "nth": True}, "nth is a whole number"),
-        ({"kind": "cut", "topic": 7}, "topic is text"),
-        ({"kind": "delay", "seconds": "soon"}, "seconds is a number"),
+        ({"kind": "fail", "error": "NONE"}, "not the name of a Kafka error"),
+        ({"kind": "close_connection", "api": "Prduce"}, "not an API"),
+        ({"kind": "close_connection", "colour": "red"}, "does not take colour"),
+        ({"kind": "close_connection", "nth": 1.5}, "nth must be an integer"),
+        ({"kind": "close_connection", "nth": True}, "nth must be an integer"),
+        ({"kind": "close_connection", "topic": 7}, "topic must be a string"),
+        ({"kind": "delay", "seconds": "soon"}, "seconds must be a number"),
         ({"kind": "delay", "seconds": -1}, "seconds"),
         ({"kind": "rebalance", "group": "nobody"}, "has no members"),
-        ({"kind": "fence_producer", "transactional_id": "x"}, "no producer with the transactional id"),
+        ({"kind": "fence_producer", "transactional_id": "x"}, "no producer with the transactional ID"),
         ({"kind": ["fail"]}, "not a kind of fault"),
         ([], "JSON object"),
         ("{", "not JSON"),
@@ -282,14 +282,14 @@ def test_no_broker_for_what_makes_no_sense(control: Control, body: Any, said: st
         ("[" * 100_000, "not JSON"),
     ],
 )
-def test_what_makes_no_sense_is_told(control: Control, broker: Broker, body: Any, said: str) -> None:
+def test_invalid_fault_is_rejected(control: ControlPort, broker: Broker, body: Any, said: str) -> None:
     status, answer = ask(control, "POST", "/faults", body)
     assert status == 400
     assert said in answer["error"]
     assert broker.faults.list() == []
 
 
-def test_no_page_in_a_browser_gets_in(control: Control) -> None:
+def test_requests_from_web_pages_are_rejected(control: ControlPort) -> None:
     """A page of another site can send simple requests to the loopback, and by DNS rebinding any."""
     assert ask(control, "POST", "/reset", {}, Origin="http://example.com")[0] == 403
     assert ask(control, "GET", "/requests", None, Host=f"example.com:{control.port}")[0] == 403
@@ -297,7 +297,7 @@ def test_no_page_in_a_browser_gets_in(control: Control) -> None:
     assert ask(control, "GET", "/health", None, Host=f"localhost:{control.port}")[0] == 200
 
 
-def raw(control: Control, data: bytes) -> bytes:
+def raw(control: ControlPort, data: bytes) -> bytes:
     """All that comes back until the connection ends."""
     with socket.create_connection(("127.0.0.1", control.port), PATIENCE_S) as sock:
         sock.sendall(data)
@@ -306,7 +306,7 @@ def raw(control: Control, data: bytes) -> bytes:
             return answer.read()
 
 
-def test_odd_http_is_refused(control: Control) -> None:
+def test_malformed_http_is_rejected(control: ControlPort) -> None:
     host = f"Host: 127.0.0.1:{control.port}\r\n".encode()
     post = b"POST /reset HTTP/1.1\r\nContent-Type: application/json\r\n" + host
     assert b" 413 " in raw(control, post + b"Content-Length: %d\r\n\r\n" % (MOST_BODY_BYTES + 1))
@@ -337,13 +337,13 @@ CHUNKED = b"POST /reset HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-E
         (b"\r\n2\r\n{}\r\n%x\r\n" % (MOST_BODY_BYTES - 1), 413),
     ],
 )
-def test_a_body_may_come_in_chunks(control: Control, body: bytes, status: int) -> None:
+def test_a_body_may_come_in_chunks(control: ControlPort, body: bytes, status: int) -> None:
     """So send clients that write it while they make it: those of .NET and Spring do by default."""
     host = f"Host: 127.0.0.1:{control.port}\r\n".encode()
     assert raw(control, CHUNKED + host + body).startswith(b"HTTP/1.1 %d " % status)
 
 
-def test_an_answer_comes_in_one_piece(control: Control) -> None:
+def test_response_is_sent_in_one_write(control: ControlPort) -> None:
     """Clients keep their connections, and there the second piece would come 40 ms after the first."""
     with socket.create_connection(("127.0.0.1", control.port), PATIENCE_S) as sock:
         for _ in range(3):
@@ -351,7 +351,7 @@ def test_an_answer_comes_in_one_piece(control: Control) -> None:
             assert sock.recv(10_000).endswith(b"\r\n\r\n[]\n")
 
 
-def test_many_connections_are_bounded(control: Control) -> None:
+def test_many_connections_are_bounded(control: ControlPort) -> None:
     """Those that clients only keep make room for others."""
     address = ("127.0.0.1", control.port)
     held = [socket.create_connection(address, PATIENCE_S) for _ in range(MOST_CONNECTIONS)]
@@ -367,7 +367,7 @@ def test_many_connections_are_bounded(control: Control) -> None:
 @pytest.mark.parametrize(
     "begun", [b"GET /health HTTP/1.1\r\nHost: ", CHUNKED + b"Host: localhost:%d\r\n\r\n1"]
 )
-def test_requests_that_never_end_keep_out_nobody(control: Control, begun: bytes) -> None:
+def test_stalled_requests_do_not_block_others(control: ControlPort, begun: bytes) -> None:
     address = ("127.0.0.1", control.port)
     held = [socket.create_connection(address, PATIENCE_S) for _ in range(MOST_CONNECTIONS)]
     for sock in held:
@@ -378,7 +378,7 @@ def test_requests_that_never_end_keep_out_nobody(control: Control, begun: bytes)
         sock.close()
 
 
-def test_from_a_shell() -> None:
+def test_fault_command() -> None:
     """`pykbroker dev`, and `pykbroker fault` beside it."""
     read, write = os.pipe()
     command = [sys.executable, "-m", "pykbroker"]
@@ -408,7 +408,7 @@ def test_from_a_shell() -> None:
         assert run_fault("list").stdout == added.stdout
         wrong = run_fault("add", "fail")
         assert (wrong.returncode, wrong.stderr) == (1, "pykbroker: fail needs error\n")
-        assert run_fault("add", "cut", "nth").returncode == 2
+        assert run_fault("add", "close_connection", "nth").returncode == 2
         assert run_fault("clear").stdout == "removed=1\n"
         assert "`pykbroker fault add KIND` adds one" in run_fault("list").stderr
         dev.send_signal(signal.SIGTERM)
@@ -419,10 +419,10 @@ def test_from_a_shell() -> None:
         dev.communicate()
 
 
-def test_no_debugger_holds_the_broker() -> None:
+def test_debugger_does_not_suspend_broker_threads() -> None:
     """At a breakpoint, those made of pydevd hold all threads but those with this attribute."""
     others = {*threading.enumerate()}
-    with Cluster(2) as cluster, Control(cluster.brokers[0]) as control:
+    with Cluster(2) as cluster, ControlPort(cluster.brokers[0]) as control:
         assert ask(control, "GET", "/topics")[0] == 200
         own = {*threading.enumerate()} - others
         assert len(own) >= 4  # of the brokers, of their store, and of the port

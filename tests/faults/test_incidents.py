@@ -37,7 +37,7 @@ def values(broker: Broker) -> list[bytes | None]:
     return [record.value for record in broker.records("t")]
 
 
-def test_killed_and_started_again(broker: Broker) -> None:
+def test_restart_keeps_all_records(broker: Broker) -> None:
     port = broker.bootstrap_servers
     assert send(broker, b"before") is None
     broker.faults.restart()
@@ -46,7 +46,7 @@ def test_killed_and_started_again(broker: Broker) -> None:
     assert values(broker) == [b"before", b"after"]
 
 
-def test_a_power_cut_takes_what_was_not_synced(broker: Broker) -> None:
+def test_power_cut_loses_unsynced_records(broker: Broker) -> None:
     broker.create_topic("t", config={"flush.messages": "1"})
     broker.create_topic("u")
     broker.produce("u", b"lost")
@@ -147,7 +147,7 @@ class Member:
             self.consumer.poll(0.05)
 
 
-def test_members_have_to_join_again(broker: Broker) -> None:
+def test_members_must_rejoin(broker: Broker) -> None:
     broker.produce("t", b"x")
     member = Member(broker)
     try:
@@ -157,7 +157,7 @@ def test_members_have_to_join_again(broker: Broker) -> None:
         broker.faults.expire_session("g", client_id="member")
         member.poll_until_assigned(3)
         assert member.revoked == 2
-        with pytest.raises(ValueError, match="no member with the client id"):
+        with pytest.raises(ValueError, match="no member with the client ID"):
             broker.faults.expire_session("g", client_id="nobody")
     finally:
         member.consumer.close()
@@ -192,7 +192,7 @@ def test_killed_with_its_data_in_a_directory(tmp_path: Path, caplog: pytest.LogC
         broker.produce("t", b"x")
         broker.faults.restart()
         assert values(broker) == [b"x"]
-        with pytest.raises(ValueError, match="only data in memory can be lost"):
+        with pytest.raises(ValueError, match="needs a broker with its data in memory"):
             broker.faults.power_cut()
         assert values(broker) == [b"x"]
     assert [record for record in caplog.records if record.levelname == "ERROR"] == []
@@ -200,7 +200,7 @@ def test_killed_with_its_data_in_a_directory(tmp_path: Path, caplog: pytest.LogC
 
 # Python 3.12 dislikes forks beside threads.
 @pytest.mark.filterwarnings("ignore:This process:DeprecationWarning")
-def test_a_program_that_was_forked_keeps_no_port_and_no_connection(broker: Broker) -> None:
+def test_forked_program_keeps_no_port_or_connection(broker: Broker) -> None:
     """As multiprocessing starts programs on Linux up to Python 3.13."""
     host, port = broker.bootstrap_servers.split(":")
     fork = multiprocessing.get_context("fork")
@@ -225,7 +225,7 @@ def test_a_program_that_was_forked_keeps_no_port_and_no_connection(broker: Broke
     forked.join(PATIENCE_S)
 
 
-def test_a_slow_disk_is_as_fast_as_before_when_the_fault_ends(broker: Broker) -> None:
+def test_disk_latency_ends_with_the_fault(broker: Broker) -> None:
     broker.create_topic("t", config={"flush.messages": "1"})
     slow = broker.faults.disk_slow(10 * PATIENCE_S)
     sending = threading.Thread(target=send, args=(broker, b"x"))
@@ -236,7 +236,7 @@ def test_a_slow_disk_is_as_fast_as_before_when_the_fault_ends(broker: Broker) ->
     sending.join()
 
 
-def test_a_slow_disk_does_not_keep_a_broker_from_its_end(broker: Broker) -> None:
+def test_slow_disk_does_not_delay_shutdown(broker: Broker) -> None:
     broker.produce("t", b"x")
     broker.faults.disk_slow(3600)
     ending = threading.Thread(target=broker.stop, daemon=True)

@@ -22,7 +22,7 @@ TOLD_BY_NOTHING = [("DescribeLogDirs", 0)]  # before v3 an answer without direct
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_an_error_is_the_answer_and_nothing_is_appended() -> None:
+def test_fail_returns_the_error_and_appends_nothing() -> None:
     async def main(served: Served) -> None:
         fault = served.faults.on(api="Produce", topic="orders").fail("NOT_LEADER_OR_FOLLOWER")
         assert await served.produce("orders", "others") == {"others": 0, "orders": NOT_LEADER}
@@ -34,7 +34,7 @@ def test_an_error_is_the_answer_and_nothing_is_appended() -> None:
     serve(main)
 
 
-def test_requests_tell_what_went_wrong() -> None:
+def test_requests_record_faults_and_errors() -> None:
     """Whatever way the answer took: made at once, after a while, of an error that was raised, or by a fault."""
 
     async def main(served: Served) -> None:
@@ -55,16 +55,20 @@ def test_requests_tell_what_went_wrong() -> None:
     serve(main)
 
 
-def test_a_misspelt_api_is_refused() -> None:
+def test_unknown_api_is_rejected() -> None:
     requests = Requests()
     for ask in (requests.of, requests.wait, Faults(requests).on):
-        with pytest.raises(ValueError, match=r"Prodcue is not an API of this broker; nearest: Produce$"):
+        with pytest.raises(
+            ValueError, match=r"Prodcue is not an API of this broker; did you mean Produce\?$"
+        ):
             ask("Prodcue")
-    with pytest.raises(TimeoutError, match=r"0 of 1 requests came in 0 s \(api=Produce, topic=orders\)"):
+    with pytest.raises(
+        TimeoutError, match=r"0 of 1 requests arrived within 0 s \(api=Produce, topic=orders\)"
+    ):
         requests.wait("Produce", topic="orders", timeout=0)
 
 
-def test_which_of_the_requests_fail() -> None:
+def test_nth_times_and_probability() -> None:
     async def main(served: Served) -> None:
         async def failed(count: int) -> list[int]:
             codes = [(await served.produce("orders"))["orders"] for _ in range(count)]
@@ -130,7 +134,7 @@ def codes(answer: Any) -> set[int]:
 
 
 @pytest.mark.parametrize("api", APIS, ids=lambda api: api.name)
-def test_every_api_can_tell_an_error(api: Api) -> None:
+def test_every_api_can_fail(api: Api) -> None:
     async def main(served: Served) -> None:
         found = await served.ask("Metadata", topics=[MetadataRequestTopic(name="orders")])
         request, _ = api.messages()
@@ -155,7 +159,7 @@ def test_every_api_can_tell_an_error(api: Api) -> None:
         (18, "NOT_LEADER_OR_FOLLOWER", (0, [6])),
     ],
 )
-def test_where_a_fetch_tells_an_error(version: int, error: str, told: tuple[int, list[int]]) -> None:
+def test_fetch_error_placement(version: int, error: str, told: tuple[int, list[int]]) -> None:
     async def main(served: Served) -> None:
         served.faults.on("Fetch").fail(error)
         topics = [FetchTopic(topic="orders", topic_id=b"o" * 16, partitions=[FetchPartition()])]
@@ -166,7 +170,7 @@ def test_where_a_fetch_tells_an_error(version: int, error: str, told: tuple[int,
 
 
 @pytest.mark.parametrize("version", [7, 9])
-def test_who_asks_for_the_offsets_of_all_topics_is_told_what_is_wrong_with_topics(version: int) -> None:
+def test_offset_fetch_of_all_topics_reports_topic_errors(version: int) -> None:
     async def main(served: Served) -> None:
         served.faults.on("OffsetFetch").fail("TOPIC_AUTHORIZATION_FAILED")
         groups = [OffsetFetchRequestGroup(group_id="readers", topics=None)]
@@ -223,7 +227,7 @@ def test_states_of_a_cluster() -> None:
     serve(main)
 
 
-def test_time() -> None:
+def test_delay_faults() -> None:
     async def main(served: Served) -> None:
         async def appended_after(seconds: float) -> int:
             """How many records there are so long after a Produce has begun."""
@@ -236,7 +240,7 @@ def test_time() -> None:
         on, start = served.faults.on, trio.current_time()
         with on("Produce").delay(3600):
             assert await appended_after(3599) == 0
-        with on("Produce").delay_answer(3600):
+        with on("Produce").delay_response(3600):
             assert await appended_after(1) == 1
         assert trio.current_time() - start == pytest.approx(7200)
         with on("Produce").trickle(10):
@@ -256,7 +260,7 @@ def test_time() -> None:
     serve(main)
 
 
-def test_connections_end() -> None:
+def test_connection_faults() -> None:
     async def main(served: Served) -> None:
         async def is_cut() -> bool:
             try:
@@ -267,15 +271,15 @@ def test_connections_end() -> None:
 
         on = served.faults.on
         for fault, appended in (
-            (on("Produce").cut, 0),
-            (on("Produce").cut_after, 1),
-            (lambda: on("Produce").truncate(10), 1),
+            (on("Produce").close_connection, 0),
+            (on("Produce").close_connection_after, 1),
+            (lambda: on("Produce").truncate_response(10), 1),
         ):
             before = await served.end("orders")
             with fault():
                 assert await is_cut()
             assert await served.end("orders") - before == appended
-        for silent, appended in ((on("Produce").silence, 0), (on("Produce").silence_after, 1)):
+        for silent, appended in ((on("Produce").blackhole, 0), (on("Produce").blackhole_after, 1)):
             before = await served.end("orders")
             with silent() as silenced, trio.move_on_after(60) as waited:
                 await served.produce("orders")
@@ -315,11 +319,11 @@ def test_faults_of_one_request_apply_together() -> None:
     serve(main)
 
 
-def test_the_end_of_a_connection_ends_the_other_faults(caplog: pytest.LogCaptureFixture) -> None:
+def test_closed_connection_ends_the_other_faults(caplog: pytest.LogCaptureFixture) -> None:
     async def main(served: Served) -> None:
         served.faults.on(topic="orders").unknown_topic()
         served.faults.on().trickle(1)
-        served.faults.on().cut()
+        served.faults.on().close_connection()
         for api, fields in (
             ("Metadata", {"topics": [MetadataRequestTopic(name="orders")]}),
             ("Heartbeat", {}),
@@ -333,7 +337,7 @@ def test_the_end_of_a_connection_ends_the_other_faults(caplog: pytest.LogCapture
     assert caplog.records == []
 
 
-def test_what_makes_no_sense_is_refused() -> None:
+def test_invalid_arguments_are_rejected() -> None:
     faults = Faults(Requests())
     for about in ({"api": "Prduce"}, {"nth": 0}, {"times": 0}, {"probability": 2.0}):
         with pytest.raises(ValueError, match=r"."):
@@ -346,14 +350,14 @@ def test_what_makes_no_sense_is_refused() -> None:
         {"partition": "0"},
         {"topic": b"orders"},
     ):
-        with pytest.raises(TypeError, match=f"{next(iter(wrong))} is a .*, and not "):
+        with pytest.raises(TypeError, match=f"{next(iter(wrong))} must be an? .*, not "):
             faults.on(**wrong)
     wrong = "1"
-    with pytest.raises(TypeError, match="seconds is a number, and not '1'"):
+    with pytest.raises(TypeError, match="seconds must be a number, not '1'"):
         faults.on().delay(wrong)
-    with pytest.raises(TypeError, match="seconds is a number, and not '1'"):
+    with pytest.raises(TypeError, match="seconds must be a number, not '1'"):
         faults.disk_slow(wrong)
     for error in ("NONE", "NO_SUCH_ERROR", "fail"):
-        with pytest.raises(ValueError, match="not an error of Kafka's"):
+        with pytest.raises(ValueError, match="not the name of a Kafka error"):
             faults.on().fail(error)
     assert faults.list() == []

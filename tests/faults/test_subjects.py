@@ -50,39 +50,39 @@ def with_nulls(group: Group) -> Any:
 
 
 @pytest.mark.parametrize("api", APIS, ids=lambda api: api.name)
-def test_any_request_can_be_looked_at(api: Api) -> None:
+def test_filters_accept_every_request(api: Api) -> None:
     message, _ = api.messages()
     for body in (message(), with_nulls(message), filled(message, ORDERS)):
         seen = request(body)
         assert "Any v0" in repr(seen)
         for each in FILTERS:
-            assert each.takes(seen) in (True, False)
+            assert each.matches(seen) in (True, False)
 
 
 def test_topics_by_name_id_and_resource() -> None:
     by_id = ProduceRequest(
         topic_data=[TopicProduceData(topic_id=ORDERS, partition_data=[PartitionProduceData(index=3)])]
     )
-    assert request(by_id).places == [NamedPartition("orders", 3)]
+    assert request(by_id).topic_partitions == [NamedPartition("orders", 3)]
     wanted = [
         DescribeConfigsResource(resource_type=2, resource_name="orders"),
         DescribeConfigsResource(resource_type=4, resource_name="0"),
     ]
     assert request(DescribeConfigsRequest(resources=wanted)).topics == ["orders"]
     election = ElectLeadersRequest(topic_partitions=[TopicPartitions(topic="orders", partitions=[1, 2])])
-    assert request(election).places == [NamedPartition("orders", 1), NamedPartition("orders", 2)]
-    assert request(MetadataRequest(topics=None)).places == []
+    assert request(election).topic_partitions == [NamedPartition("orders", 1), NamedPartition("orders", 2)]
+    assert request(MetadataRequest(topics=None)).topic_partitions == []
 
 
-def test_a_request_in_two_parts_and_its_answer_in_one() -> None:
+def test_request_is_split_and_responses_are_merged() -> None:
     rows = [PartitionProduceData(index=index) for index in range(3)]
     whole = ProduceRequest(topic_data=[TopicProduceData(name="orders", partition_data=rows)])
-    taken, left = split(whole, NAMES, Filter(partition=1).chooses)
-    assert (request(taken).places, request(left).places) == (
+    taken, left = split(whole, NAMES, Filter(partition=1).matches_partition)
+    assert (request(taken).topic_partitions, request(left).topic_partitions) == (
         [NamedPartition("orders", 1)],
         [NamedPartition("orders", 0), NamedPartition("orders", 2)],
     )
-    assert len(request(whole).places) == 3, "the client's request stays as it is"
+    assert len(request(whole).topic_partitions) == 3, "the client's request stays as it is"
 
     def answered(*indexes: int) -> Any:
         partitions = [PartitionProduceResponse(index=index) for index in indexes]

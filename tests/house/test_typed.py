@@ -17,7 +17,7 @@ from unittest import TestCase
 
 import pytest
 
-from pykbroker.testing import Broker, Cluster, Fault, KafkaMixin, Request, StoredRecord
+from pykbroker.testing import Broker, Cluster, ControlPort, Fault, KafkaMixin, Request, StoredRecord
 from pykbroker.testing.control import Control
 
 
@@ -41,8 +41,14 @@ def test_orders(kafka_broker: Broker, kafka_cluster: Cluster, kafka_topic: str) 
     assert_type(kafka_broker.groups["billing"].offsets["orders", 0], int)
     assert_type(kafka_broker.clock.now(), datetime)
     assert_type(kafka_cluster.leader("orders"), Broker)
-    with Control(kafka_broker) as control:
+    with ControlPort(kafka_broker) as control:
         assert_type(control.url, str)
+
+
+def test_former_names(kafka_broker: Broker) -> None:
+    assert_type(kafka_broker.faults.on().delay_answer(seconds=1), Fault)
+    assert_type(kafka_broker.requests[0].places[0].topic, str)
+    assert_type(Control(kafka_broker), ControlPort)
 
 
 class OrderTest(KafkaMixin, TestCase):

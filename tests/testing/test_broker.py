@@ -71,7 +71,7 @@ def values(broker: Broker) -> list[bytes | None]:
     return [record.value for record in broker.records("t")]
 
 
-def test_what_clients_wrote_is_seen_and_what_was_put_in_is_read(broker: Broker) -> None:
+def test_records_and_produce_interoperate_with_clients(broker: Broker) -> None:
     produce(broker, b"1", b"2")
     assert broker.produce("t", "3", None, key="k", headers={"h": b"x"}, timestamp_ms=5) == 2
     assert consume(broker, 4) == [b"1", b"2", b"3", None]
@@ -86,7 +86,7 @@ def test_what_clients_wrote_is_seen_and_what_was_put_in_is_read(broker: Broker) 
     assert broker.records("missing") == []
 
 
-def test_topics_and_groups_are_seen(broker: Broker) -> None:
+def test_topics_and_groups_are_listed(broker: Broker) -> None:
     broker.create_topic("t", partitions=2, config={"cleanup.policy": "compact"})
     broker.produce("t", b"1", key=b"k")
     consume(broker, 1)
@@ -100,13 +100,13 @@ def test_topics_and_groups_are_seen(broker: Broker) -> None:
     assert refusal.traceback[-1].path.name == "loop.py"
 
 
-def test_a_test_waits_for_records_and_for_a_group(broker: Broker) -> None:
+def test_waiting_for_records_and_for_a_group(broker: Broker) -> None:
     broker.create_topic("orders")
     with pytest.raises(
-        TimeoutError, match=r"0 of 1 records are in t, which does not exist \(but orders\), after"
+        TimeoutError, match=r"0 of 1 records are in t, which does not exist \(existing: orders\), after"
     ):
         broker.records("t", 1, timeout=0.01)
-    with pytest.raises(TimeoutError, match=r"no such topic \(but orders\): topic t, group g"):
+    with pytest.raises(TimeoutError, match=r"no such topic \(existing: orders\): topic t, group g"):
         broker.wait_consumed("t", "g", timeout=0.01)
     worker = threading.Thread(target=lambda: (produce(broker, b"1"), consume(broker, 1)))
     worker.start()
@@ -115,7 +115,7 @@ def test_a_test_waits_for_records_and_for_a_group(broker: Broker) -> None:
     worker.join()
 
 
-def test_who_waits_in_an_event_loop_is_told_that_it_stands_still(broker: Broker) -> None:
+def test_timeout_mentions_a_blocked_event_loop(broker: Broker) -> None:
     """A consumer that runs there commits nothing meanwhile."""
 
     async def wait() -> None:
@@ -124,7 +124,7 @@ def test_who_waits_in_an_event_loop_is_told_that_it_stands_still(broker: Broker)
             (broker.wait_consumed, ("t", "g")),
             (broker.requests.wait, ()),
         ):
-            with pytest.raises(TimeoutError, match=r"loop stood still meanwhile: wait with .*to_thread"):
+            with pytest.raises(TimeoutError, match=r"blocked this event loop: wait with .*to_thread"):
                 method(*arguments, timeout=0.01)
 
     asyncio.run(wait())
@@ -142,14 +142,14 @@ def test_aborted_and_open_transactions_are_left_out(broker: Broker) -> None:
             end(PATIENCE_S)
     assert values(broker) == [b"1"]
     assert [record.value for record in broker.records("t", uncommitted=True)] == [b"1", b"2", b"3"]
-    with pytest.raises(TimeoutError, match=r"1 of 2 records are in t.*; 2 are of transactions"):
+    with pytest.raises(TimeoutError, match=r"1 of 2 records are in t.*; 2 more belong to open or aborted"):
         broker.records("t", 2, timeout=0)
     broker.faults.expire_transaction("x")
     broker.produce("t", b"4")
     assert values(broker) == [b"1", b"4"]
 
 
-def test_days_pass_at_once() -> None:
+def test_clock_advance_applies_retention() -> None:
     with Broker({"log.retention.hours": "72"}) as broker:
         begin = broker.clock.now()
         produce(broker, b"old")
@@ -170,7 +170,7 @@ def test_groups_and_their_offsets_expire(broker: Broker) -> None:
     assert broker.groups == {}
 
 
-def test_compaction_is_done_when_its_time_has_come(broker: Broker) -> None:
+def test_clock_advance_runs_compaction(broker: Broker) -> None:
     config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "60000"}
     broker.create_topic("t", config=config)
     for value in b"1", b"2":
@@ -181,7 +181,7 @@ def test_compaction_is_done_when_its_time_has_come(broker: Broker) -> None:
     assert values(broker) == [b"2", b"3"]
 
 
-def test_cleared_it_is_as_new_and_clients_go_on(broker: Broker) -> None:
+def test_clear_resets_the_broker_and_keeps_clients(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
     for _ in range(2):
         producer.produce("t", b"x")
@@ -192,7 +192,7 @@ def test_cleared_it_is_as_new_and_clients_go_on(broker: Broker) -> None:
         assert (broker.topics, broker.groups) == ({}, {})
 
 
-def test_access_control_lists_of_the_last_test_are_gone() -> None:
+def test_clear_deletes_acls() -> None:
     everybody = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
@@ -208,7 +208,7 @@ def test_access_control_lists_of_the_last_test_are_gone() -> None:
         assert admin.describe_acls(wanted).result() == []
 
 
-def test_cleared_while_it_is_down_it_runs(broker: Broker) -> None:
+def test_clear_restarts_a_broker_that_is_down(broker: Broker) -> None:
     broker.produce("t", "x")
     broker.faults.down()
     broker.clear()
@@ -216,20 +216,20 @@ def test_cleared_while_it_is_down_it_runs(broker: Broker) -> None:
     assert values(broker) == [b"y"]
 
 
-def test_data_in_a_directory_are_found_again(tmp_path: Path) -> None:
+def test_data_dir_is_reopened(tmp_path: Path) -> None:
     for number in range(2):
         with Broker(data_dir=str(tmp_path)) as broker:
             produce(broker, b"x")
             assert len(broker.records("t")) == number + 1
 
 
-def test_a_start_that_fails_says_why(broker: Broker) -> None:
+def test_failed_start_reports_the_cause(broker: Broker) -> None:
     port = int(broker.bootstrap_servers.rpartition(":")[2])
     with pytest.raises(StartError, match="in use"):
         Broker(port=port)
 
 
-def test_nothing_is_left_and_a_stopped_broker_says_so() -> None:
+def test_stop_leaks_nothing_and_rejects_later_calls() -> None:
     before = threading.active_count()
     with Broker() as broker:
         pass
@@ -239,7 +239,7 @@ def test_nothing_is_left_and_a_stopped_broker_says_so() -> None:
         _ = broker.topics
 
 
-def test_a_broker_that_is_down_says_so(broker: Broker) -> None:
+def test_calls_fail_while_the_broker_is_down(broker: Broker) -> None:
     broker.produce("t", "x")
     with broker.faults.down():
         for ask in (lambda: broker.records("t"), lambda: broker.produce("t", "x"), lambda: broker.groups):
@@ -251,28 +251,28 @@ def test_a_broker_that_is_down_says_so(broker: Broker) -> None:
     assert len(broker.records("t")) == 1
 
 
-def test_what_a_broker_is_asked_ends_with_it(broker: Broker) -> None:
+def test_kill_fails_a_pending_call(broker: Broker) -> None:
     """Its coordinators do not answer any more, and who waited for them did so for ever."""
-    lives = broker._lives
+    supervisor = broker._supervisor
 
     async def answers_never(_: object) -> None:
         await trio.sleep_forever()
 
     async def asks() -> None:
         with pytest.raises(ValueError, match="the broker is down"):
-            await lives.ask(answers_never)
+            await supervisor.call(answers_never)
 
     async def killed_meanwhile() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(asks)
             await trio.testing.wait_all_tasks_blocked()
-            await lives.kill()
+            await supervisor.kill()
 
     broker._ask(killed_meanwhile, timeout=PATIENCE_S)
     broker.faults.restart()
 
 
-def test_a_broker_that_cannot_start_again_stays_down_until_it_can(broker: Broker) -> None:
+def test_failed_restart_leaves_the_broker_down(broker: Broker) -> None:
     broker.produce("t", "x")
     full = broker.faults.disk_full()
     with pytest.raises(StartError, match="No space left on device"):
@@ -293,7 +293,7 @@ def test_a_broker_that_cannot_start_again_stays_down_until_it_can(broker: Broker
     assert broker.topics == {}
 
 
-def test_who_waits_for_records_is_told_of_those_that_come_after_a_restart(broker: Broker) -> None:
+def test_waiting_for_records_survives_a_restart(broker: Broker) -> None:
     with ThreadPoolExecutor() as threads:
         with broker.faults.down():
             waits = threads.submit(broker.records, "t", 1, timeout=PATIENCE_S)
@@ -319,12 +319,12 @@ def test_faults_and_requests(broker: Broker) -> None:
     assert fault.hits == 1
     assert [request.faults for request in broker.requests.of("Produce")] == [("fail",), ()]
     assert [record.value for record in broker.records("t")] == [b"x"]
-    broker.faults.on().cut()
+    broker.faults.on().close_connection()
     broker.clear()
     assert (broker.faults.list(), len(broker.requests)) == ([], 0)
 
 
-def test_settings_are_given_as_python_has_them() -> None:
+def test_settings_accept_python_values() -> None:
     with Broker({"num_partitions": 3, "auto.create.topics.enable": True, "broker.rack": None}) as broker:
         broker.produce("t", b"x")
         assert broker.topics["t"].partitions == 3
@@ -332,7 +332,7 @@ def test_settings_are_given_as_python_has_them() -> None:
         assert broker.topics["u"].config == {"retention.ms": "1000", "cleanup.policy": "compact,delete"}
 
 
-def test_a_misspelt_setting_is_told() -> None:
+def test_unknown_setting_warns() -> None:
     with pytest.warns(UserWarning, match=r"num\.partition is not a setting.*num\.partitions"):
         Broker({"num.partition": 3}).stop()
 
@@ -345,36 +345,36 @@ def test_a_topic_is_deleted(broker: Broker) -> None:
         broker.delete_topic("t")
 
 
-def test_a_value_that_is_no_text_says_what_to_give(broker: Broker) -> None:
-    with pytest.raises(TypeError, match="bytes, str or None, and not dict"):
+def test_produce_rejects_an_unserialized_value(broker: Broker) -> None:
+    with pytest.raises(TypeError, match="bytes, str or None, not dict"):
         broker.produce("t", {"order": 1})
 
 
 @pytest.mark.parametrize(
     ("given", "how", "said"),
     [
-        ((), {}, "there is no value"),
-        (("x",), {"headers": "source"}, "headers are a dict, or pairs"),
+        ((), {}, "no value was given"),
+        (("x",), {"headers": "source"}, "headers must be a dict or pairs"),
         (("x",), {"headers": {"source": 1}}, "json.dumps"),
-        (("x",), {"partition": "0"}, "partition is a whole number, and not '0'"),
-        (("x",), {"timestamp_ms": 1.5}, "timestamp_ms is a whole number"),
+        (("x",), {"partition": "0"}, "partition must be an integer, not '0'"),
+        (("x",), {"timestamp_ms": 1.5}, "timestamp_ms must be an integer"),
     ],
 )
-def test_what_makes_no_record_is_told(
+def test_produce_rejects_invalid_arguments(
     broker: Broker, given: tuple[str, ...], how: dict[str, Any], said: str
 ) -> None:
     with pytest.raises(TypeError, match=said):
         broker.produce("t", *given, **how)
 
 
-def test_into_internal_topics_only_the_broker_writes(broker: Broker) -> None:
+def test_produce_rejects_internal_topics(broker: Broker) -> None:
     with pytest.raises(ApiError, match="only the broker writes to it"):
         broker.produce("__consumer_offsets", "x", key="x")
 
 
-def test_settings_are_a_dict() -> None:
+def test_settings_must_be_a_dict() -> None:
     wrong: Any = ["num.partitions=3"]
-    with pytest.raises(TypeError, match="settings are a dict"):
+    with pytest.raises(TypeError, match="settings must be a dict"):
         Broker(wrong)
 
 
@@ -390,7 +390,7 @@ def test_a_transaction_is_consumed_without_its_marker(broker: Broker) -> None:
     broker.wait_consumed("t", "g")
 
 
-def test_a_stopped_broker_runs_again_at_its_address(broker: Broker) -> None:
+def test_renew_restarts_at_the_same_address(broker: Broker) -> None:
     address = broker.bootstrap_servers
     broker.produce("t", b"x")
     broker.stop()
@@ -400,7 +400,7 @@ def test_a_stopped_broker_runs_again_at_its_address(broker: Broker) -> None:
     assert values(broker) == [b"y"]
 
 
-def test_a_program_that_goes_on_while_days_pass_reads_nothing_twice(broker: Broker) -> None:
+def test_clock_advance_causes_no_duplicates(broker: Broker) -> None:
     """Offsets of a group with members never expire."""
     broker.create_topic("t", config={"retention.ms": -1})
     produce(broker, b"1", b"2")
@@ -422,7 +422,7 @@ def test_a_program_that_goes_on_while_days_pass_reads_nothing_twice(broker: Brok
         consumer.close()
 
 
-def test_a_transactional_program_goes_on_after_a_clearing(broker: Broker) -> None:
+def test_transactional_producer_survives_clear(broker: Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"})
     producer.init_transactions(PATIENCE_S)
     for number in range(3):
@@ -433,7 +433,7 @@ def test_a_transactional_program_goes_on_after_a_clearing(broker: Broker) -> Non
         broker.clear()
 
 
-def test_a_program_cannot_commit_into_the_group_of_the_next_test(broker: Broker) -> None:
+def test_stale_commit_is_rejected_after_clear(broker: Broker) -> None:
     """aiokafka does so when its heartbeat is refused, before it joins again."""
     commit = {
         "group_id": "g",
@@ -468,7 +468,7 @@ def test_a_program_cannot_commit_into_the_group_of_the_next_test(broker: Broker)
     trio.run(main)
 
 
-def test_what_keeps_every_group_from_working_is_told_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_coordinator_failure_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     """A client asks for ever, and is silent about it."""
     with Broker({"offsets.topic.replication.factor": 3}) as broker:
         consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "g"})

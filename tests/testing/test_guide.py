@@ -1,6 +1,6 @@
-"""README, docs/testing.md and docs/faults.md do what they say: each block of Python there is a file whose tests are run.
+"""The Python examples of the README and of the testing guides pass, each as a test file of its own.
 
-A block for a framework is run where that is installed, which `make examples` sees to.
+An example that needs a framework runs only where that is installed, as it is for `make examples`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,19 @@ import pytest
 
 pytest_plugins = ["pytester"]
 
-GUIDE = Path(__file__).parents[2] / "docs" / "testing.md"
-OTHERS = [GUIDE.parent / "faults.md", GUIDE.parents[1] / "README.md"]
-FRAMEWORKS = ("faststream", "quixstreams", "fastapi")
+ROOT = Path(__file__).parents[2]
+GUIDE = ROOT / "docs" / "testing.md"
+PAGES = [GUIDE, ROOT / "docs" / "faults.md", ROOT / "docs" / "asyncio.md", ROOT / "README.md"]
+# The module of each framework, and the pattern of the examples that need it. The first match counts.
+FRAMEWORKS = {
+    "faststream": r"^from faststream\b",
+    "quixstreams": r"^from quixstreams\b",
+    "fastapi": r"^from fastapi\b",
+    "pytest_asyncio": r"^@pytest\.mark\.asyncio",
+}
 
 
-def blocks(language: str, page: Path = GUIDE) -> list[str]:
+def blocks(language: str, page: Path) -> list[str]:
     found = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
     assert {name for name, _ in found} <= {"python", "toml", "yaml"}, "another language is not run here"
     return [text for name, text in found if name == language]
@@ -26,31 +33,19 @@ def blocks(language: str, page: Path = GUIDE) -> list[str]:
 
 def framework_of(block: str) -> str | None:
     return next(
-        (name for name in FRAMEWORKS if re.search(rf"^(from|import) {name}\b", block, re.MULTILINE)), None
+        (name for name, pattern in FRAMEWORKS.items() if re.search(pattern, block, re.MULTILINE)), None
     )
 
 
-def run(pytester: pytest.Pytester, files: list[str]) -> None:
-    (settings,) = blocks("toml")
+@pytest.mark.parametrize("framework", [None, *FRAMEWORKS])
+def test_examples_pass(pytester: pytest.Pytester, framework: str | None) -> None:
+    if framework is not None and find_spec(framework) is None:
+        pytest.skip(f"{framework} is not installed")
+    files = [text for page in PAGES for text in blocks("python", page) if framework_of(text) == framework]
+    (settings,) = blocks("toml", GUIDE)
     pytester.makepyprojecttoml(settings)
     pytester.makepyfile(**{f"test_{number}": text for number, text in enumerate(files)})
     result = pytester.runpytest_subprocess("-p", "no:hypothesispytest")
-    count = sum(len(re.findall(r"^ *def test_", text, re.MULTILINE)) for text in files)
+    count = sum(len(re.findall(r"^ *(?:async )?def test_", text, re.MULTILINE)) for text in files)
     assert count
     result.assert_outcomes(passed=count)
-
-
-def test_blocks(pytester: pytest.Pytester) -> None:
-    run(pytester, [text for text in blocks("python") if framework_of(text) is None])
-
-
-@pytest.mark.parametrize("page", OTHERS, ids=lambda page: page.name)
-def test_blocks_of_other_pages(pytester: pytest.Pytester, page: Path) -> None:
-    run(pytester, blocks("python", page))
-
-
-@pytest.mark.parametrize("framework", FRAMEWORKS)
-def test_frameworks(pytester: pytest.Pytester, framework: str) -> None:
-    if find_spec(framework) is None:
-        pytest.skip(f"{framework} is not installed")
-    run(pytester, [text for text in blocks("python") if framework_of(text) == framework])

@@ -12,18 +12,18 @@ from pykbroker.testing import Cluster
 PATIENCE_S = 40.0
 
 
-def test_what_brokers_say_of_each_others_end_is_in_no_report(caplog: pytest.LogCaptureFixture) -> None:
+def test_cluster_shutdown_logs_no_warnings(caplog: pytest.LogCaptureFixture) -> None:
     with Cluster() as cluster:
         cluster.brokers[0].create_topic("t", 3)
         with pytest.raises(
-            TimeoutError, match=r"nobody leads T-0 after 0 s: there is no such topic \(but t\)"
+            TimeoutError, match=r"T-0 has no leader after 0 s: there is no such topic \(existing: t\)"
         ):
             cluster.leader("T", timeout=0)
         caplog.clear()
     assert caplog.messages == []
 
 
-def test_a_leader_dies_and_comes_back() -> None:
+def test_leader_failover_and_restart() -> None:
     before = set(threading.enumerate())
     with Cluster() as cluster:
         producer = Producer({"bootstrap.servers": cluster.bootstrap_servers})

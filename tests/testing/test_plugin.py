@@ -112,11 +112,11 @@ class TestOrders(KafkaMixin, TestCase):
 """
 
 
-def test_how_the_mixin_is_used_is_told() -> None:
+def test_mixin_misuse_is_reported() -> None:
     with pytest.raises(TypeError, match=r"class Orders\(KafkaMixin, TestCase\)"):
         type("Orders", (TestCase, KafkaMixin), {})
     late: Any = type("Late", (KafkaMixin, TestCase), {"setUpClass": lambda: None, "runTest": None})
-    with pytest.raises(TypeError, match=r"setUpClass of Late has to call super\(\)\.setUpClass\(\)"):
+    with pytest.raises(TypeError, match=r"setUpClass of Late must call super\(\)\.setUpClass\(\)"):
         late().setUp()
 
 
@@ -132,7 +132,7 @@ def test_fixtures(pytester: pytest.Pytester) -> None:
     run(pytester, "-n", "2").assert_outcomes(passed=4)
 
 
-def test_a_broker_that_a_test_has_stopped_is_there_for_the_next(pytester: pytest.Pytester) -> None:
+def test_stopped_broker_restarts_for_the_next_test(pytester: pytest.Pytester) -> None:
     pytester.makeini(INI.replace("num.partitions", "num.partition").replace("= error", "= default"))
     pytester.makepyfile(STOPPING)
     result = run(pytester)
@@ -140,7 +140,7 @@ def test_a_broker_that_a_test_has_stopped_is_there_for_the_next(pytester: pytest
     result.stdout.fnmatch_lines(["*num.partition is not a setting*num.partitions*"])
 
 
-def test_a_failure_shows_what_was_asked_and_logged(pytester: pytest.Pytester) -> None:
+def test_failure_report_shows_requests_and_log(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(FAILING)
     result = run(pytester)
     result.assert_outcomes(failed=3, errors=3)
@@ -148,7 +148,7 @@ def test_a_failure_shows_what_was_asked_and_logged(pytester: pytest.Pytester) ->
         [
             "*takes settings={...}*",
             "*takes settings={...}*",
-            "no broker starts*num.partitions=five: not a whole number*",
+            "cannot start a broker*num.partitions=five: not a whole number*",
         ]
     )
     sections = [
@@ -162,7 +162,7 @@ def test_a_failure_shows_what_was_asked_and_logged(pytester: pytest.Pytester) ->
     assert str(result.stdout).count("- Kafka requests -") == 2
 
 
-def test_where_it_is_not_used_nothing_is_imported(pytester: pytest.Pytester) -> None:
+def test_unused_plugin_imports_nothing(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
         import sys
@@ -175,13 +175,13 @@ def test_where_it_is_not_used_nothing_is_imported(pytester: pytest.Pytester) -> 
     run(pytester).assert_outcomes(passed=1)
 
 
-def test_the_broker_is_not_compiled_anew_for_its_asserts(request: pytest.FixtureRequest) -> None:
+def test_broker_asserts_are_not_rewritten(request: pytest.FixtureRequest) -> None:
     from pykbroker.core.groups import machine
 
     assert not isinstance(machine.__loader__, type(request.config.pluginmanager.rewrite_hook))
 
 
-def test_a_comment_behind_a_setting_is_told(tmp_path: Path) -> None:
+def test_comment_after_a_setting_is_rejected(tmp_path: Path) -> None:
     config = SimpleNamespace(getini=lambda _: ["num.partitions=3  # three"], inipath=tmp_path / "pytest.ini")
     with pytest.raises(pytest.UsageError, match=r"its own line.*pytest\.ini"):
         settings_of(cast("pytest.Config", config))

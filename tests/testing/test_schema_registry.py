@@ -14,7 +14,7 @@ from pykbroker.testing import Broker
 from tests.registry.asking import ask, register
 
 
-def test_it_is_there_when_it_is_asked_for(kafka_broker: Broker) -> None:
+def test_registry_starts_on_demand(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     assert register(url, "orders", '"int"') == 1
     assert kafka_broker.schema_registry_url == url
@@ -22,7 +22,7 @@ def test_it_is_there_when_it_is_asked_for(kafka_broker: Broker) -> None:
     assert len(kafka_broker.requests) == 0
 
 
-def test_it_is_emptied_with_the_broker(kafka_broker: Broker) -> None:
+def test_clear_empties_the_registry(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     for text in '"int"', '"string"':
         assert register(url, "orders", text) == 1
@@ -30,7 +30,7 @@ def test_it_is_emptied_with_the_broker(kafka_broker: Broker) -> None:
         assert ask(url, "GET", "/subjects") == (200, [])
 
 
-def test_it_survives_a_restart(kafka_broker: Broker) -> None:
+def test_registry_survives_a_restart(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     register(url, "orders", '"int"')
     kafka_broker.faults.restart()
@@ -38,20 +38,20 @@ def test_it_survives_a_restart(kafka_broker: Broker) -> None:
     assert ask(url, "GET", "/subjects") == (200, ["bills", "orders"])
 
 
-def test_it_fails_on_demand(kafka_broker: Broker) -> None:
+def test_registry_fails_fault(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     with kafka_broker.faults.registry_fails(503, method="post", times=1):
         assert ask(url, "GET", "/subjects")[0] == 200
         assert ask(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 503
         assert ask(url, "POST", "/subjects/orders", {"schema": '"int"'})[0] == 404
-    with pytest.raises(ValueError, match="400 to 599"):
+    with pytest.raises(ValueError, match="between 400 and 599"):
         kafka_broker.faults.registry_fails(200)
 
 
-def test_it_is_held_up_on_demand(kafka_broker: Broker) -> None:
+def test_registry_hangs_fault(kafka_broker: Broker) -> None:
     url = kafka_broker.schema_registry_url
     with ThreadPoolExecutor() as threads:
-        with kafka_broker.faults.registry_holds("POST"):
+        with kafka_broker.faults.registry_hangs("POST"):
             registering = threads.submit(register, url, "orders", '"int"')
             assert ask(url, "GET", "/subjects") == (200, [])
             assert not registering.done()
@@ -59,7 +59,7 @@ def test_it_is_held_up_on_demand(kafka_broker: Broker) -> None:
 
 
 @pytest.mark.kafka(sasl="SCRAM-SHA-512", tls=True, users={"a": "p@ss:word"})
-def test_it_is_protected_as_the_broker_is(kafka_broker: Broker) -> None:
+def test_registry_has_the_security_of_the_broker(kafka_broker: Broker) -> None:
     url = urlsplit(kafka_broker.schema_registry_url)
     assert (url.scheme, url.username, url.password) == ("https", "a", "p%40ss%3Aword")
     trusted = ssl.create_default_context(cafile=kafka_broker.client_settings()["ssl.ca.location"])

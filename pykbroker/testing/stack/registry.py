@@ -32,7 +32,7 @@ def start_registry(
 
     def before_request(method: str, _path: str) -> None:
         activity.has_clients = True
-        brokers[0].faults.meet_registry(method)
+        brokers[0].faults.apply_to_registry(method)
 
     # With this client ID, the registry's own requests neither count as a client's nor meet injected faults.
     way = Way(",".join(f"{HOST}:{port}" for port in ports), client, ONLOOKER, connector)

@@ -52,12 +52,12 @@ class StackBroker(Broker):
         return f"{'localhost' if first.protocol.endswith('SSL') else HOST}:{first.port}"
 
     def add_scram_credential(self, credential: ScramCredential) -> None:
-        self._ask(self._lives.ask, _store_credential, credential)
+        self._ask(self._supervisor.call, _store_credential, credential)
 
     def wait_for_brokers(self, count: int) -> None:
         """Wait until this broker's Metadata response lists `count` brokers. Raises: StartError."""
         try:
-            self._ask(self._lives.ask, _wait_for_brokers, count, timeout=JOIN_TIMEOUT_S)
+            self._ask(self._supervisor.call, _wait_for_brokers, count, timeout=JOIN_TIMEOUT_S)
         except TimeoutError:
             raise StartError(
                 f"the {count} brokers did not form a cluster within {JOIN_TIMEOUT_S:g} s"
@@ -65,12 +65,12 @@ class StackBroker(Broker):
 
     def check_peers(self) -> None:
         """Connect to every other broker, to detect wrong inter-broker certificates or credentials. Raises: StartError."""
-        self._ask(self._lives.ask, _check_peers)
+        self._ask(self._supervisor.call, _check_peers)
 
     def discard(self) -> None:
         """Stop without a controlled shutdown, which takes time and would only preserve data that is about to be lost."""
         if not self._loop.has_ended:
-            self._ask(self._lives.kill)
+            self._ask(self._supervisor.kill)
         self.stop()
 
 

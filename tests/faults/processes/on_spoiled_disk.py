@@ -16,7 +16,7 @@ from pykbroker.machine import world
 from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.failing_disk import FailingFiles
 
-FULL, LOSES_WRITES, UNREADABLE = "is_full", "loses_writes", "is_unreadable"
+FULL, FSYNC_FAILS, UNREADABLE = "is_full", "fsync_fails", "is_unreadable"
 
 
 class TroubleInFolder:
@@ -31,7 +31,7 @@ class TroubleInFolder:
         return os.path.exists(f"{self._folder}/{name}")
 
     is_full = property(lambda self: self._has(FULL))
-    loses_writes = property(lambda self: self._has(LOSES_WRITES))
+    fsync_fails = property(lambda self: self._has(FSYNC_FAILS))
     is_unreadable = property(lambda self: self._has(UNREADABLE))
 
 

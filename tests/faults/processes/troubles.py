@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from tests.faults.processes.cluster import BROKERS, ProcessCluster
 from tests.faults.processes.links import CUT, ZNODES, Way
-from tests.faults.processes.on_spoiled_disk import FULL, LOSES_WRITES, UNREADABLE
+from tests.faults.processes.on_spoiled_disk import FSYNC_FAILS, FULL, UNREADABLE
 
 A_MOMENT_S = 2.0  # a third of a session
 OUTLASTS_SESSION_S = 9.0
@@ -147,7 +147,7 @@ def disk_full(victim: Victim) -> Iterator[None]:
 @kind
 def disk_failing(victim: Victim) -> Iterator[None]:
     """reads and fsync fail; the disk is mended, and the process started again"""
-    victim.disk.spoil(LOSES_WRITES, UNREADABLE)
+    victim.disk.spoil(FSYNC_FAILS, UNREADABLE)
     yield
     victim.process.stop()
     victim.disk.mend()

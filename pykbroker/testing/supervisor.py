@@ -1,0 +1,181 @@
+"""Runs successive brokers on the same ports and disk, so that a test can kill its broker and restart it.
+
+A killed process stops instantly, but a cancelled task takes a moment to end. So a kill does three things at once: it
+closes the broker's connections, makes its listeners reject new ones, and isolates its disk. The next broker gets a copy
+of an in-memory disk; on a real disk, the killed broker's writes are discarded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from typing import Any, TypeVar
+
+import trio
+
+from pykbroker.api.bound_apis import Around
+from pykbroker.broker import Broker as Server
+from pykbroker.config.broker import BrokerConfig
+from pykbroker.config.paths import DataPaths
+from pykbroker.errors import StartError
+from pykbroker.machine.clock import Clock
+from pykbroker.machine.files import Files
+from pykbroker.machine.network import Network, SocketNetwork, held
+from pykbroker.machine.world import World
+from pykbroker.testing.disk import MemoryDisk
+from pykbroker.testing.failing_disk import FailingFiles, SlowThreads, Trouble
+
+T = TypeVar("T")
+
+
+class BrokerDownError(ValueError):
+    """A method was called while the broker is down, or the broker was killed during the call. It is a ValueError."""
+
+    def __init__(self) -> None:
+        super().__init__("the broker is down until it is restarted or the fault that stopped it is removed")
+
+
+class Supervisor:
+    """Starts, kills and restarts a broker. The constructor and `run` raise StartError.
+
+    Attributes:
+        server: The broker that is running, or that ran last.
+        disk_faults: The active faults of its disk, which outlast a restart.
+    """
+
+    def __init__(
+        self,
+        settings: Mapping[str, str],
+        paths: DataPaths,
+        files: Files,
+        clock: Clock,
+        *wrappers: Around,
+        network: Network | None = None,
+    ) -> None:
+        self._settings = dict(settings)
+        self._paths = paths
+        self._disk = files
+        self._clock = clock
+        self._wrappers = wrappers
+        self._network = network or SocketNetwork()
+        self.disk_faults = Trouble()
+        self.is_up = False
+        self._run_scope = trio.CancelScope()
+        self._changed = trio.Event()  # Set when the broker goes up or down, or a start is requested.
+        self._call_scopes: set[trio.CancelScope] = set()
+        self._may_start = self._stopping = False
+        self._start_error: StartError | None = None  # Why the last start failed.
+        self.server = self._create_server()
+        self._settings["listeners"] = ",".join(  # A restart uses the same ports.
+            f"{address.name}://{address.host}:{sock.port}" for address, sock in self.server.ports.sockets
+        )
+
+    def _create_server(self) -> Server:
+        self._files = FailingFiles(self._disk, self.disk_faults, self._paths.log_dirs)
+        world = World(self._clock, self._files, self._network, SlowThreads(self.disk_faults))
+        return Server(BrokerConfig(self._settings), self._paths, world, around=self._wrappers)
+
+    async def run(self, on_ready: Callable[[], None]) -> None:
+        """Run brokers until `stop`. `on_ready` is called whenever one becomes ready."""
+
+        def ready() -> None:
+            self._may_start = self._stopping
+            self._set_up(True)
+            on_ready()
+
+        while True:
+            with self._run_scope:
+                await self.server.run(ready)
+            self._set_up(False)
+            if not self._run_scope.cancel_called or self._stopping:
+                return
+            with held([sock.port for _, sock in self.server.ports.sockets]) as release_ports:
+                while not await self._recreate_server(release_ports):
+                    if self._stopping:
+                        return
+
+    async def _recreate_server(self, release_ports: Callable[[], None]) -> bool:
+        """Wait for a start request and create the next broker. Return False if that fails or `stop` was called."""
+        while not self._may_start:
+            await self._changed.wait()
+        if self._stopping:
+            return False
+        release_ports()
+        try:
+            self.server = self._create_server()
+        except StartError as error:
+            self._may_start, self._start_error = False, error
+            self._notify()
+            return False
+        self._run_scope = trio.CancelScope()
+        return True
+
+    async def call(self, work: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+        """Return `await work(server, *arguments)`, or raise `BrokerDownError` if the broker is down or gets killed."""
+        if self.is_up and not self._run_scope.cancel_called:
+            with trio.CancelScope() as scope:
+                self._call_scopes.add(scope)
+                try:
+                    return await work(self.server, *arguments)
+                finally:
+                    self._call_scopes.remove(scope)
+        raise BrokerDownError
+
+    def stop(self) -> None:
+        """Begin a clean shutdown, if the broker is up. Injected disk latency ends, so that it does not delay the
+        shutdown.
+        """
+        self.disk_faults.delay_s = 0.0
+        self._stopping = self._may_start = True
+        self.server.stop()
+        self._notify()
+
+    async def kill(self) -> None:
+        """Kill the broker as `kill -9` would. Written data survives, and the ports refuse connections until `start`."""
+        if self.is_up:
+            if isinstance(self._disk, MemoryDisk):
+                self._disk = self._disk.after_kill()
+            self._abort_server()
+            await self._wait_down()
+
+    async def cut_power(self) -> None:
+        """Kill the broker and discard all data that was not synced. This needs an in-memory disk."""
+        if not isinstance(self._disk, MemoryDisk):
+            raise ValueError("power_cut needs a broker with its data in memory; omit data_dir")
+        if self.is_up:
+            self._disk = self._disk.after_crash()
+            self._abort_server()
+            await self._wait_down()
+
+    async def start(self) -> None:
+        """Start the broker if it is down, and wait until it is ready. After a StartError, it stays down."""
+        if not self.is_up:
+            self._may_start, self._start_error = True, None
+            self._notify()
+            while not self.is_up:
+                await self._changed.wait()
+                if self._start_error is not None:
+                    raise self._start_error
+
+    def _abort_server(self) -> None:
+        # The next broker has its own copy of a MemoryDisk.
+        self._files.is_dead = not isinstance(self._disk, MemoryDisk)
+        for listener in self.server.ports.listeners:
+            listener.limits = replace(listener.limits, max_connections=0)
+            for connection in list(listener.connections):
+                connection.close()
+        self._run_scope.cancel()
+        for scope in self._call_scopes:  # These calls would never complete.
+            scope.cancel()
+
+    def _set_up(self, is_up: bool) -> None:
+        self.is_up = is_up
+        self._notify()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def _wait_down(self) -> None:
+        while self.is_up:
+            await self._changed.wait()
