@@ -1,18 +1,18 @@
-# The one door. `make run` and `make test` do all the set-up they need on a fresh machine.
+# `make run` and `make test` do all the setup that they need on a fresh machine. CONTRIBUTING.md describes the other targets.
 
-# any from 3.11 on: make PYTHON=python3.13
+# Any Python from 3.11 on works: make PYTHON=python3.13
 ifndef PYTHON
 PYTHON := $(shell sh .ci/choose_python.sh)
 endif
 VENV := .venv
 BIN := $(VENV)/bin
 ARGS ?=
-# unquoted on purpose: `make test T=tests/wire` runs a part
+# The test paths, for example `make test T=tests/wire`. T is used without quotes, so it can hold several.
 T ?=
-# tests wait more than they compute: two for each processor take half the time of one, and eight are enough
+# Tests wait more than they compute, so two workers per CPU take half as long as one. More than eight do not help.
 WORKERS ?= $(shell $(PYTHON) -c 'import os; print(min(8, 2 * (os.cpu_count() or 1)))')
 
-# Where this variable is set, as in many containers, each of the many processes that tests start would compile all that it imports.
+# Many containers set this variable. Each process that a test starts would then compile all of its imports again.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: run cluster test compiled test-compiled fuzz-extension test-plain test-oldest-client test-windows check-windows check format compat compat-reference compat-cluster deaths simulation differential fuzz eos faults troubles bench dist examples clean
@@ -20,13 +20,13 @@ export PYTHONDONTWRITEBYTECODE :=
 run: $(VENV)/.run
 	@$(BIN)/pykbroker serve $(ARGS)
 
-# three brokers on this machine; make cluster N=5 ARGS=--kill-one
+# Run a local cluster: make cluster N=5 ARGS=--kill-one
 N ?= 3
 cluster: $(VENV)/.run
 	@$(BIN)/pykbroker cluster $(N) $(ARGS)
 
-# some: a case of the conformance suite that is about behaviour is asked in its lowest and highest version, and in every fourth
-# between them, and tests marked as thorough are left out. make test CASE_VERSIONS=all runs everything, as CI does.
+# With `some`, a behaviour case of the conformance suite runs in its lowest, its highest and every fourth request version, and
+# tests marked `thorough` are skipped. CASE_VERSIONS=all runs everything, as CI does.
 CASE_VERSIONS ?= some
 test: $(VENV)/.test
 	@$(BIN)/python -m tests.compile_all $(T)
@@ -36,32 +36,32 @@ test: $(VENV)/.test
 compiled: $(VENV)/.run
 	@$(BIN)/pykbroker compile
 
-# the tests of records and logs with the C extension
+# Run the record and log tests with the C extension.
 RECORD_TESTS = $(BIN)/python -m pytest -q -n $(WORKERS) tests/wire/records tests/log $(ARGS)
 test-compiled: fuzz-extension
 	@$(RECORD_TESTS)
 
-# the C extension against plain Python under AddressSanitizer (Linux, GCC), and malformed batches through every reader
+# Compare the C extension with plain Python under AddressSanitizer (Linux, GCC), and fuzz every batch reader.
 fuzz-extension: $(VENV)/.test compiled
 	@$(BIN)/python -m tests.wire.fuzz_extension --sanitize
 	@$(BIN)/python -m tests.wire.fuzz --target records --frames 30000
 
-# the tests of records and logs as plain Python, which is what users without a C compiler run
+# Run the record and log tests as plain Python, which is what users without a C compiler get.
 test-plain: $(VENV)/.test
 	@PYKBROKER_PLAIN=1 $(RECORD_TESTS)
 
-# the commands that produce and consume, with the oldest confluent-kafka that pyproject.toml allows (wheels up to Python 3.11)
+# Test the produce and consume commands with the oldest confluent-kafka that pyproject.toml allows (wheels up to Python 3.11).
 test-oldest-client: $(VENV)/.test
 	@$(BIN)/pip install --quiet --disable-pip-version-check --upgrade --only-binary :all: --no-deps --target build/oldest-client confluent-kafka==2.1.0
 	@PYTHONPATH=build/oldest-client $(BIN)/python -m pytest -q --case-versions=some tests/cli/test_records.py tests/cli/test_sending.py \
 	  tests/cli/test_receiving.py tests/cli/test_perf_tests.py $(ARGS)
 
-# Windows' own Python in Wine: a broker in a test, the logs, the decisions, and a broker that is killed under a producer
+# Test the fixtures, the log, the state machines and crash recovery with the Windows build of Python in Wine.
 test-windows: T = tests/testing/test_plugin.py tests/windows tests/broker/test_process.py tests/log tests/core tests/house/test_kill9.py
 test-windows: $(VENV)/.test check-windows
 	@tests/windows/run.sh -m pytest -q -n 2 -p no:cacheprovider --case-versions=some $(T) $(ARGS)
 
-# calls that Windows lacks, or has otherwise
+# Find calls that Windows lacks or that have another signature there.
 check-windows: $(VENV)/.test
 	@mkdir -p .mypy_cache/types && ln -sfn ../../compat-tests .mypy_cache/types/pykbroker_conformance
 	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/windows -p pykbroker -p wire -p zk
@@ -77,38 +77,39 @@ format: $(VENV)/.test
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-# The conformance suite. make compat BOOTSTRAP=HOST:PORT asks any broker; without it, a fresh pykbroker.
-# CLIENTS=all: also through client libraries of other languages, with the toolchains that the machine has
+# Run the conformance suite against a fresh pykbroker, or against any broker with BOOTSTRAP=HOST:PORT.
+# CLIENTS=all adds the client libraries of other languages whose toolchains are installed.
 CLIENTS ?= python
 COMPAT = $(BIN)/python -m pytest compat-tests -n $(WORKERS) --dist loadgroup
 compat: $(VENV)/.test
 	@$(COMPAT) --clients $(CLIENTS) $(if $(BOOTSTRAP),--bootstrap $(BOOTSTRAP)) $(ARGS)
 
-# make compat-reference VERSION=3.9.2 NODES=1: Apache Kafka answers all clients; needs Java 17 and Maven
+# Run the conformance suite with all clients against Apache Kafka (Java 17, Maven): make compat-reference VERSION=3.9.2 NODES=1
 VERSION ?= 4.4.0
 NODES ?= 1
 compat-reference: CLIENTS = all
 compat-reference: $(VENV)/.test
 	@$(COMPAT) --clients $(CLIENTS) --reference $(VERSION) --nodes $(NODES) $(ARGS)
 
-# what several brokers do differently from one, asked of three; the whole suite: make compat ARGS="--nodes 3"
+# Run the cases that depend on the number of brokers against three. For the whole suite: make compat ARGS="--nodes 3"
 CASES := compat-tests/cases/behaviour
 compat-cluster: $(VENV)/.test
 	@$(BIN)/python -m pytest -q --nodes 3 $(CASES)/admin/test_partitions.py $(CASES)/metadata/test_metadata.py \
 	  $(CASES)/metadata/test_describe_cluster.py $(CASES)/groups/test_find_coordinator.py $(CASES)/groups/test_list_groups.py \
 	  $(CASES)/transactions/test_coordinator.py compat-tests/clients/test_deaths.py --clients confluent-kafka $(ARGS)
 
-# leaders of three brokers die under clients of six libraries; ARGS="--reference 3.9.2" kills Apache Kafkas
+# Kill partition leaders of three brokers while six client libraries use them. ARGS="--reference 3.9.2" tests Apache Kafka.
 DEATHS ?= 10
 deaths: CLIENTS = confluent-kafka,kafka-python,aiokafka,java,franz-go,kafkajs
 deaths: $(VENV)/.test
 	@$(BIN)/python -m pytest -q compat-tests/clients/test_deaths.py --nodes 3 --clients $(CLIENTS) --deaths $(DEATHS) $(ARGS)
 
-# spoiled frames of every message and version, as long as you like: make fuzz ARGS="--seconds 600"
+# Fuzz the parsers with malformed frames of every message and version: make fuzz ARGS="--seconds 600"
 fuzz: $(VENV)/.test
 	@$(BIN)/python -m tests.wire.fuzz $(ARGS)
 
-# the same requests and command lines to pykbroker and to Apache Kafka (Java 17, Maven), every difference listed; ARGS="--reference 3.9.2"
+# Run the same requests and command lines against pykbroker and Apache Kafka (Java 17, Maven), and list every difference.
+# ARGS="--reference 3.9.2" selects the Kafka version.
 differential: $(VENV)/.test
 	@$(BIN)/python -m tests.differential.run --corpus $(ARGS)
 	@$(BIN)/python -m tests.differential.run --generated 1200 --seed 7 $(ARGS)
@@ -119,37 +120,37 @@ differential: $(VENV)/.test
 	@$(BIN)/python -m tests.differential.histories --count 100 --classic
 	@$(BIN)/python -m tests.differential.histories --count 100 --mixed
 
-# histories of a cluster on virtual time, each from its seed: make simulation SEEDS=1-10000 (docs/simulation.md)
+# Run the deterministic cluster simulation (docs/simulation.md): make simulation SEEDS=1-10000
 SEEDS ?= 1-1000
 simulation: $(VENV)/.test
 	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
 
-# tests that tell how they get on, and that do not hang although they take long
+# Long tests print their progress, and run without the timer that reports a hang.
 LONG = $(BIN)/python -m pytest -q -s -o faulthandler_timeout=0
 
-# exactly once under fire: stock clients copy MESSAGES in transactions while brokers and copiers are killed -9; one broker, and
-# three: ARGS="-k Three"
+# Test exactly-once semantics: stock clients copy MESSAGES records in transactions while brokers and clients are killed with
+# SIGKILL. It runs with one broker and with three; ARGS="-k Three" selects the latter.
 MESSAGES ?= 100000
 eos: $(VENV)/.test
 	@EOS_MESSAGES=$(MESSAGES) $(LONG) tests/broker/test_exactly_once.py $(ARGS)
 
-# three brokers and their znodes as processes, twelve kinds of trouble for each of four victims, MESSAGES under each; one of these
-# cells: ARGS="-k 'leader and killed'"
+# Inject twelve kinds of fault into a leader, a follower, the controller and the metadata store, all real processes, with
+# MESSAGES records per combination. To select one: ARGS="-k 'leader and killed'"
 faults: $(VENV)/.test
 	@FAULT_MESSAGES=$(MESSAGES) $(LONG) tests/faults/processes $(ARGS)
 
-# three nodes that keep the metadata together: one after the other is killed, paused or cut off, by the dice of SEED
+# Kill, pause or isolate a random node of a three-voter cluster, TROUBLES times in a row. SEED determines the choices.
 TROUBLES ?= 100
 SEED ?= 1
 troubles: $(VENV)/.test
 	@TROUBLES=$(TROUBLES) SEED=$(SEED) $(LONG) tests/faults/processes/test_voters.py $(ARGS)
 
-# measures the default install: with the C extension if this machine can build it
+# Benchmark the default install, which has the C extension if this machine can build it.
 bench: $(VENV)/.test
 	@$(BIN)/python bench/run.py $(ARGS)
 
-# sdist, a wheel made of it, and the wheel alone in an empty environment: it has to serve a client. auditwheel says whether a wheel
-# with the C extension runs on as many machines as its name promises.
+# Build the sdist and a wheel from it, then install the wheel into an empty environment and test it with a client. auditwheel
+# checks the platform tag of a wheel that contains the C extension.
 dist: $(VENV)/.test
 	rm -rf dist build/alone
 	PYKBROKER_COMPILED=1 $(BIN)/python -m build --outdir dist .

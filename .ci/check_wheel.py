@@ -1,4 +1,4 @@
-"""Asks auditwheel whether a wheel with the C extension runs on every Linux that its name promises: a part of `make dist`.
+"""Check with auditwheel that a wheel runs on every Linux that its platform tag covers. `make dist` runs this.
 
 python .ci/check_wheel.py dist/pykbroker-...-manylinux_2_17_x86_64.whl
 """
@@ -11,17 +11,17 @@ import subprocess
 import sys
 
 
-def glibc_of(name: str) -> tuple[int, int]:
+def glibc_version(name: str) -> tuple[int, int]:
     match = re.search(r"manylinux_(\d+)_(\d+)", name)
-    assert match, f"{name} says nothing of the C library, and no package index takes it"
+    assert match, f"{name} has no manylinux tag, so package indexes would reject it"
     return int(match[1]), int(match[2])
 
 
 def main(wheel: str) -> None:
     show = [sys.executable, "-m", "auditwheel", "show", "--json", wheel]
-    found = json.loads(subprocess.run(show, stdout=subprocess.PIPE, check=True).stdout)["overall_tag"]
-    assert glibc_of(found) <= glibc_of(wheel), f"{wheel} needs {found}"
-    print(f"{wheel} runs where its name says")
+    required_tag = json.loads(subprocess.run(show, stdout=subprocess.PIPE, check=True).stdout)["overall_tag"]
+    assert glibc_version(required_tag) <= glibc_version(wheel), f"{wheel} needs {required_tag}"
+    print(f"{wheel} has a correct platform tag")
 
 
 if __name__ == "__main__":

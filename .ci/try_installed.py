@@ -1,9 +1,10 @@
-"""Starts an installed pykbroker, sends records through it and reads them back: what `make dist` asks of a wheel. Then the
-conformance suite, which the wheel carries, gets what it needs, and asks that broker some cases.
+"""Smoke-test an installed wheel. `make dist` runs this.
+
+The script starts the broker, produces and consumes records, and runs a few cases of the wheel's conformance suite.
 
     python .ci/try_installed.py PATH/TO/bin/pykbroker
 
-The client comes from this interpreter's environment, so that the broker's holds only the wheel and what it asks for.
+The client comes from this interpreter's environment, so that the broker's has only the wheel and its dependencies.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from tempfile import TemporaryDirectory
 from kafka import KafkaConsumer, KafkaProducer
 
 VALUES = [b"v%d" % i for i in range(100)]
-PATIENCE_S = 30
+TIMEOUT_S = 30
 CASES = [
     "metadata/test_api_versions.py::test_ranges",
     "records/test_produce_and_fetch.py::test_whole_batches_are_read",
@@ -25,26 +26,26 @@ CASES = [
 ]
 
 
-def exchange(bootstrap: str) -> None:
+def produce_and_consume(bootstrap: str) -> None:
     producer = KafkaProducer(bootstrap_servers=bootstrap)
     for value in VALUES:
         producer.send("tried", value)
-    producer.flush(PATIENCE_S)
+    producer.flush(TIMEOUT_S)
     producer.close()
     consumer = KafkaConsumer("tried", bootstrap_servers=bootstrap, auto_offset_reset="earliest")
-    found = [next(consumer).value for _ in VALUES]
+    consumed = [next(consumer).value for _ in VALUES]
     consumer.close()
-    assert found == VALUES, found
+    assert consumed == VALUES, consumed
 
 
-def ask_cases(program: Path, bootstrap: str) -> None:
+def run_conformance_cases(program: Path, bootstrap: str) -> None:
     pip = [program.with_name("pip"), "install", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "pykbroker[conformance]"], check=True)
     subprocess.run([program, "conformance", bootstrap, "--quick", *CASES], check=True)
 
 
 def main(program: str) -> None:
-    with TemporaryDirectory() as folder:  # and not the repository, whose packages would be taken
+    with TemporaryDirectory() as folder:  # keeps the checkout's packages from being imported
         read_fd, write_fd = os.pipe()
         command = [
             Path(program).resolve(),
@@ -58,13 +59,13 @@ def main(program: str) -> None:
             try:
                 with open(read_fd, encoding="ascii") as ready:
                     bootstrap = ready.readline().strip()
-                assert bootstrap, "it did not start"
-                exchange(bootstrap)
-                ask_cases(Path(program).resolve(), bootstrap)
+                assert bootstrap, "the broker did not start"
+                produce_and_consume(bootstrap)
+                run_conformance_cases(Path(program).resolve(), bootstrap)
             finally:
                 broker.terminate()
-            assert broker.wait(PATIENCE_S) == 0
-    print("the installed wheel serves a client")
+            assert broker.wait(TIMEOUT_S) == 0
+    print("The installed wheel passed the smoke test.")
 
 
 if __name__ == "__main__":
