@@ -1,4 +1,4 @@
-"""The admin clients: topics, partitions, configurations, groups, records."""
+"""Admin client operations on topics, partitions, configs, groups and records."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ INVALID_TOPIC, INVALID_CONFIG, NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND = 17, 40, 68,
 
 
 def wait_gone(driver: Driver, topic: str) -> None:
-    """Apache Kafka answers DeleteTopics a moment before its own metadata forgets the topic."""
+    """Wait until the topic is no longer listed. Kafka responds to DeleteTopics before its metadata is updated."""
     deadline = time.monotonic() + 10
     while topic in driver.topics():
         assert time.monotonic() < deadline, f"{topic} is still listed"
 
 
 def create_again(driver: Driver, topic: str) -> None:
-    """With ZooKeeper, Apache Kafka forgets a deleted topic a moment before its name is free."""
+    """Create the topic, with retries. In ZooKeeper mode, a deleted topic's name stays in use briefly after it is
+    unlisted.
+    """
     deadline = time.monotonic() + 10
     while True:
         try:
@@ -33,7 +35,7 @@ def create_again(driver: Driver, topic: str) -> None:
 
 
 def test_a_topics_life(driver: Driver, make_topic: MakeTopic) -> None:
-    """Created, listed, described, refused twice, deleted, gone, created again and empty."""
+    """A client can create, list, describe, delete and recreate a topic. Creating or deleting it twice returns an error."""
     topic = make_topic("life", 3)
     assert topic in driver.topics()
     assert driver.partition_count(topic) == 3
@@ -65,7 +67,7 @@ def test_a_topics_life(driver: Driver, make_topic: MakeTopic) -> None:
 def test_topics_that_are_refused(
     driver: Driver, fresh_name: Names, name: str | None, partitions: int, configs: dict[str, str], code: int
 ) -> None:
-    """CreateTopics checks name, counts and settings, and creates nothing."""
+    """CreateTopics rejects an invalid name, partition count or config, and does not create the topic."""
     topic = name or fresh_name("refused")
     if partitions == 0:
         driver.needs("no partitions")
@@ -76,7 +78,7 @@ def test_topics_that_are_refused(
 
 
 def test_more_partitions(driver: Driver, make_topic: MakeTopic) -> None:
-    """CreatePartitions adds; old records stay; fewer or as many is refused."""
+    """CreatePartitions adds partitions and keeps existing records. A count that adds none returns INVALID_PARTITIONS."""
     topic = make_topic("more", 2)
     driver.produce(topic, [Message(b"x", partition=1)])
     driver.create_partitions(topic, 4)
@@ -92,7 +94,9 @@ def test_more_partitions(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_topic_settings(driver: Driver, make_topic: MakeTopic) -> None:
-    """DescribeConfigs shows what was set at creation and by altering, and Kafka's defaults beside it."""
+    """A client can describe a topic's overrides and defaults, and alter a config. An invalid value returns
+    INVALID_CONFIG.
+    """
     topic = make_topic("settings", 1, {"retention.ms": "86400000"})
     configs = driver.topic_configs(topic)
     assert configs["retention.ms"] == "86400000"
@@ -109,7 +113,7 @@ def test_topic_settings(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_broker_settings_and_cluster(driver: Driver) -> None:
-    """DescribeCluster or Metadata names the brokers; each describes its settings under Kafka's names."""
+    """A client can list the brokers and describe a broker's configs, which have Kafka's names."""
     ids = driver.broker_ids()
     assert ids
     configs = driver.broker_configs(min(ids))
@@ -118,7 +122,7 @@ def test_broker_settings_and_cluster(driver: Driver) -> None:
 
 
 def test_settings_of_nothing(driver: Driver, fresh_name: Names) -> None:
-    """A topic that is not there has neither settings nor partitions."""
+    """Describing an unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     driver.needs("look without creating")
     topic = fresh_name("nothing")
     with pytest.raises(BrokerError) as refused:
@@ -127,7 +131,9 @@ def test_settings_of_nothing(driver: Driver, fresh_name: Names) -> None:
 
 
 def test_deleted_records(driver: Driver, make_topic: MakeTopic) -> None:
-    """DeleteRecords moves the start of the log; -1 means up to the high watermark; offsets go on."""
+    """DeleteRecords advances the log start offset (for -1, to the high watermark), and new records continue at the log
+    end.
+    """
     topic = make_topic("trim", 2)
     driver.produce(topic, [Message(b"%d" % i, partition=i % 2) for i in range(40)])
     assert driver.delete_records(topic, {0: 7}) == {0: 7}
@@ -140,7 +146,9 @@ def test_deleted_records(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_a_groups_life(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """Listed and Stable with its members, then Empty, then deleted with its offsets."""
+    """A group is listed and Stable while it has members, is Empty after they leave, and can then be deleted with its
+    offsets.
+    """
     topic, name = make_topic("watched", 2), fresh_name("group")
     driver.produce(topic, [Message(b"x", partition=i % 2) for i in range(10)])
     with Group(driver, name, topic) as group:

@@ -1,4 +1,4 @@
-"""What one client wrote another reads: the batches of each library, every codec."""
+"""Interoperability between client libraries, with every compression codec."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ def test_all_read_what_one_wrote(
     client_names: Sequence[str],
     codec: str,
 ) -> None:
-    """Values, keys, headers and times survive the way from any library to any other."""
-    topic = make_topic("between", configs={"retention.ms": "-1"})  # the times are old
+    """Every client library reads the keys, values, headers and timestamps that another library produced."""
+    # retention would delete these old timestamps
+    topic = make_topic("between", configs={"retention.ms": "-1"})
     sent = [
         Message(b"value %d " % i * 20, b"key %d" % i, 0, 1_700_000_000_000 + i, (("n", b"%d" % i),))
         for i in range(50)

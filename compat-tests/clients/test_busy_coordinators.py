@@ -1,7 +1,7 @@
-"""Members of a group outlive a coordinator that loads its log, or moves: each library takes the codes that the broker then
-answers in the versions that the library speaks.
+"""Client libraries must recover from the errors of a coordinator that is loading or unavailable.
 
-Which codes these are follows from `pykbroker/api/error_codes.py`, for the faults as for the broker itself.
+The error code depends on the API version that the library uses. The injected faults and the broker itself both take it
+from `pykbroker/api/error_codes.py`.
 """
 
 from __future__ import annotations
@@ -19,15 +19,16 @@ from pykbroker_conformance.clients.members import Group
 PARTITIONS = 4
 ASKED = ("JoinGroup", "SyncGroup", "OffsetFetch", "Heartbeat")
 IN_TRANSACTIONS = ("InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn")
-TIMES = 2  # that each of them fails
+TIMES = 2  # failures per API
 
 
-@pytest.mark.timeout(900)  # the first run builds
+@pytest.mark.timeout(900)  # the first run builds the client program
 @pytest.mark.parametrize("state", ["coordinator_loading", "coordinator_unavailable"])
 @pytest.mark.parametrize("client", [*drivers.NAMES, *drivers.PROGRAMS])
 def test_members_go_on(client: str, state: str, client_names: Sequence[str]) -> None:
+    """Group members rebalance and keep consuming after retriable coordinator errors."""
     if client not in client_names:
-        pytest.skip(f"--clients {client} runs it")
+        pytest.skip(f"requires --clients {client}")
     with Broker() as broker, closing(drivers.make(client, broker.bootstrap_servers)) as driver:
         driver.needs("member")
         driver.create_topic("t", PARTITIONS)
@@ -47,11 +48,11 @@ def test_members_go_on(client: str, state: str, client_names: Sequence[str]) -> 
 @pytest.mark.parametrize("state", ["coordinator_loading", "coordinator_unavailable"])
 @pytest.mark.parametrize("client", [*drivers.NAMES, *drivers.PROGRAMS])
 def test_a_transaction_goes_on(client: str, state: str, client_names: Sequence[str]) -> None:
-    """Also while the end of the last one is still being written."""
+    """Transactions commit after retriable coordinator errors and after CONCURRENT_TRANSACTIONS from Produce."""
     if client not in client_names:
-        pytest.skip(f"--clients {client} runs it")
+        pytest.skip(f"requires --clients {client}")
     if client == "kafkajs":
-        raise Cannot("kafkajs gives up a transaction at whatever is answered to its AddOffsetsToTxn")
+        raise Cannot("kafkajs abandons a transaction on any AddOffsetsToTxn error")
     with Broker() as broker, closing(drivers.make(client, broker.bootstrap_servers)) as driver:
         driver.needs("transactions", "send_offsets")
         driver.create_topic("t", 1)

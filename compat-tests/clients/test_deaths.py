@@ -1,10 +1,11 @@
-"""Leaders die of kill -9 and come back later, one after the other; clients go on producing and reading with a group.
+"""Leader failover: partition leaders are killed with SIGKILL one at a time while clients produce and consume.
 
     pytest compat-tests/clients/test_deaths.py --nodes 3 --clients all --deaths 10
 
-All libraries of the run live through the same deaths, each with a topic and a group of its own. Who dies is the leader of
-one of these topics. The next death waits until all replicas are in sync again and until every client has got on, with the
-broker away and with the broker back. Libraries without an idempotent producer, which would double and reorder, are left out.
+All libraries go through the same failures, each with its own topic and group. Each round waits until all replicas are
+in sync, kills the leader of one of these topics, and restarts it. Every client must make progress both before the kill
+and while the broker is down. Libraries without an idempotent producer are skipped, because their retries can duplicate
+and reorder records.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ pytestmark = pytest.mark.usefixtures("dropped_sockets_are_collected")
 
 
 class Deaths:
-    """The brokers, one of which may be away."""
+    """Kill and restart the brokers of a cluster, one at a time."""
 
     def __init__(self, cluster: Cluster, subject: Subject, traffic: Sequence[Traffic]) -> None:
         self._nodes, self._subject, self._traffic = cluster.nodes, subject, traffic
 
     def _partitions(self) -> dict[tuple[str, int], Any]:
-        """(topic, partition) -> row of Metadata, as a broker says that is there."""
+        """Return the metadata of each (topic, partition) from a running broker."""
         address = next(self._subject.nodes[n] for n, node in enumerate(self._nodes) if node.running)
         with Connection(address, Trace(), self._subject.version) as connection:
             answer = connection.ask(MetadataRequest(topics=None), self._subject.metadata_version)
@@ -43,12 +44,12 @@ class Deaths:
         return all(sorted(row.isr_nodes) == sorted(row.replica_nodes) for row in self._partitions().values())
 
     def _leaders(self) -> set[int]:
-        """Of all topics with traffic."""
+        """Return the partition leaders of all topics that have traffic."""
         names = {each.topic.name for each in self._traffic}
         return {row.leader_id for (topic, _), row in self._partitions().items() if topic in names}
 
     def one(self, number: int) -> None:
-        """A leader dies, another broker leads, and it comes back."""
+        """Kill one leader, wait for the failover and for client progress, and restart the broker."""
         eventually(self._in_sync, PATIENCE_S)
         all_get_on(self._traffic)
         topic = self._traffic[number % len(self._traffic)].topic
@@ -62,11 +63,12 @@ class Deaths:
 
 @pytest.fixture
 def own_cluster(broker: BrokerProcess | Cluster | ForeignBroker, subject: Subject) -> Cluster:
-    """The cluster, for tests that kill its brokers. They are all there again afterwards."""
+    """Return the cluster if the suite started it. A test that kills a broker must restart it."""
     if isinstance(broker, Cluster):
         return broker
     raise NotObservable(
-        Brokers(3).lack(subject) or "brokers that run already are not ours to kill", _use_item_location=True
+        Brokers(3).lack(subject) or "the suite cannot kill brokers that it did not start",
+        _use_item_location=True,
     )
 
 
@@ -74,7 +76,7 @@ def own_cluster(broker: BrokerProcess | Cluster | ForeignBroker, subject: Subjec
 def test_clients_live_through_deaths_of_leaders(
     own_cluster: Cluster, subject: Subject, client_names: Sequence[str], pytestconfig: pytest.Config
 ) -> None:
-    """Nothing that was acknowledged is lost, doubled or reordered, and the group reads all of it."""
+    """Across leader failovers, no acknowledged record is lost, duplicated or reordered, and the group consumes them all."""
     kafka = Kafka(subject)
     traffic = []
     with contextlib.ExitStack() as stack:

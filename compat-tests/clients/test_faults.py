@@ -1,7 +1,6 @@
-"""Tests in other languages have a broker of their own that fails on demand, over the control port (docs/faults.md).
+"""Fault injection from other languages through the control port (docs/faults.md).
 
-The same small program in Java, Go and Node, as somebody's test would have it: it asks for a broker; the first Produce is
-refused, so that the client has to ask again; then the broker is killed and started again, and a consumer finds the order.
+The same small program exists in Java, Go and Node, written as a user's test would be.
 """
 
 from __future__ import annotations
@@ -19,11 +18,12 @@ from pykbroker_conformance.harness.fetched import Unavailable
 PROGRAMS = {"java": ("java", "Faults"), "franz-go": ("go", "faults"), "kafkajs": ("node", "faults")}
 
 
-@pytest.mark.timeout(900)  # the first run builds
+@pytest.mark.timeout(900)  # the first run builds the client program
 @pytest.mark.parametrize("client", PROGRAMS)
 def test_an_order_arrives_once(client: str, client_names: Sequence[str]) -> None:
+    """A record is consumed once after an injected Produce error, a client retry, and a kill and restart of the broker."""
     if client not in client_names:
-        pytest.skip(f"--clients {client} runs it")
+        pytest.skip(f"requires --clients {client}")
     try:
         command = building.command(*PROGRAMS[client])
     except Unavailable as reason:

@@ -1,4 +1,4 @@
-"""Consumer groups of the classic protocol: who holds what while members come and go, and where a group resumes."""
+"""Classic consumer groups: assignment as members join and leave, and resuming from committed offsets."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ PARTITIONS = 6
 
 
 def send(driver: Driver, topic: str, count: int) -> list[tuple[int, int]]:
-    """`count` records over the partitions in turn; where they landed."""
+    """Produce `count` records round-robin over the partitions and return each record's (partition, offset)."""
     sent = [Message(b"%d" % i, partition=i % PARTITIONS) for i in range(count)]
     return driver.produce(topic, sent)
 
 
 @pytest.mark.parametrize("assignor", ["range", "roundrobin", "sticky", "cooperative-sticky"])
 def test_members_come_and_go(driver: Driver, make_topic: MakeTopic, fresh_name: Names, assignor: str) -> None:
-    """One member holds all; two more join, then one leaves: shares are even, each record has one taker."""
+    """As members join and leave, partitions are rebalanced evenly, and each record is consumed exactly once."""
     driver.needs("member", f"assignor {assignor}", "rebalance in the flow")
     topic, name = make_topic("shared", PARTITIONS), fresh_name("group")
     with Group(driver, name, topic, assignor) as group:
@@ -41,7 +41,7 @@ def test_members_come_and_go(driver: Driver, make_topic: MakeTopic, fresh_name: 
 
 
 def test_records_flow_while_members_join(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """A rebalance in the middle of the flow loses nothing and doubles nothing."""
+    """A rebalance during consumption neither loses nor duplicates records."""
     driver.needs("rebalance in the flow")
     topic, name = make_topic("flow", PARTITIONS), fresh_name("group")
     with Group(driver, name, topic, "range") as group:
@@ -57,7 +57,7 @@ def test_records_flow_while_members_join(driver: Driver, make_topic: MakeTopic, 
 
 
 def test_more_members_than_partitions(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """The third member of a topic with two partitions holds nothing, and inherits when another leaves."""
+    """With three members and two partitions, one member is idle and takes over a partition when another leaves."""
     topic, name = make_topic("few", 2), fresh_name("group")
     with Group(driver, name, topic, "roundrobin") as group:
         for _ in range(3):
@@ -68,7 +68,7 @@ def test_more_members_than_partitions(driver: Driver, make_topic: MakeTopic, fre
 
 
 def test_a_group_resumes_where_it_committed(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """The members of a second life of the group read on from the committed offsets."""
+    """After all members have left, a new member resumes from the group's committed offsets."""
     topic, name = make_topic("resume", PARTITIONS), fresh_name("group")
     first = send(driver, topic, 120)
     with Group(driver, name, topic) as group:
@@ -83,7 +83,7 @@ def test_a_group_resumes_where_it_committed(driver: Driver, make_topic: MakeTopi
 
 
 def test_commits_without_membership(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """A consumer that assigns itself commits under a group name; other partitions have no offset."""
+    """A consumer with manual assignment can commit offsets for a group. Partitions without a commit have no offset."""
     topic, name = make_topic("simple", 3), fresh_name("group")
     driver.produce(topic, [Message(b"x", partition=i % 3) for i in range(30)])
     driver.commit(name, topic, {0: 4, 2: 0})
@@ -93,7 +93,7 @@ def test_commits_without_membership(driver: Driver, make_topic: MakeTopic, fresh
 
 
 def test_a_static_member_returns(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """group.instance.id (KIP-345): two static members hold their halves beside each other."""
+    """Two static members (KIP-345) share the partitions evenly and consume each record exactly once."""
     topic, name = make_topic("static", 4), fresh_name("group")
     with Group(driver, name, topic) as group:
         group.join("one")
@@ -105,7 +105,7 @@ def test_a_static_member_returns(driver: Driver, make_topic: MakeTopic, fresh_na
 
 
 def test_a_group_reads_new_partitions(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """CreatePartitions: the members notice by metadata, rejoin and share the new ones too."""
+    """After CreatePartitions, the consumer refreshes its metadata, rejoins and consumes the new partitions."""
     driver.needs("new partitions")
     topic, name = make_topic("grows", 2), fresh_name("group")
     with Group(driver, name, topic, "range") as group:

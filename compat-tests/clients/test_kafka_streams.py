@@ -1,4 +1,4 @@
-"""Kafka Streams, whose tasks the broker shares out (KIP-1071), counts each word once though an instance and the broker die.
+"""Kafka Streams with broker-side task assignment (KIP-1071).
 
 pytest compat-tests/clients/test_kafka_streams.py --clients java
 """
@@ -22,22 +22,24 @@ from wire.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
 )
 
-GROUP = 32  # type of a resource
+GROUP = 32  # config resource type
 LINES = 300
 TIMES = {"streams.session.timeout.ms": "3000", "streams.heartbeat.interval.ms": "500"}
 
 
 def set_times(subject: Subject, group: str) -> None:
-    """The tasks of an instance that is gone are to be another one's soon."""
+    """Shorten the group's session timeout, so that the tasks of a killed instance are reassigned quickly."""
     configs = [AlterableConfig(name=name, value=value) for name, value in TIMES.items()]
     resource = AlterConfigsResource(resource_type=GROUP, resource_name=group, configs=configs)
     with closing(Kafka(subject)) as kafka:
         (row,) = kafka.ask(IncrementalAlterConfigsRequest(resources=[resource])).responses
     if row.error_code:
-        raise NotObservable(f"times of a group cannot be that short: {row.error_message}")
+        raise NotObservable(
+            f"the broker rejects a short session timeout or heartbeat interval: {row.error_message}"
+        )
 
 
-@pytest.mark.timeout(900)  # the first run builds
+@pytest.mark.timeout(900)  # the first run builds the client program
 def test_words_are_counted_once(
     own_broker: BrokerProcess,
     subject: Subject,
@@ -45,8 +47,9 @@ def test_words_are_counted_once(
     fresh_name: Callable[[str], str],
     tmp_path: Path,
 ) -> None:
+    """An exactly-once word count stays correct when a Streams instance and the broker are killed during transactions."""
     if "java" not in client_names:
-        pytest.skip("--clients java runs it")
+        pytest.skip("requires --clients java")
     for need in STREAMS_GROUPS:
         if lacking := need.lack(subject):
             pytest.skip(lacking)
@@ -67,4 +70,4 @@ def test_words_are_counted_once(
         instances.enter_context(count.instance(tmp_path / "a"))
         count.write(LINES)
         count.check()
-        assert second.poll() is None, "Streams gave up"
+        assert second.poll() is None, "the surviving Kafka Streams instance exited"

@@ -1,4 +1,4 @@
-"""kcat, the command that people try first: list, produce, consume, query."""
+"""kcat: listing metadata, producing, consuming and querying offsets."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def kcat(broker: Broker, *arguments: str, sent: str = "") -> str:
 
 
 def test_produce_and_consume(broker: Broker, fresh_name: Names) -> None:
-    """-P makes the topic by itself; -C -e reads to the end and leaves."""
+    """`kcat -P` auto-creates the topic, and `kcat -C -e` reads all records and exits."""
     topic = fresh_name("kcat")
     lines = [f"line {i}" for i in range(100)]
     kcat(broker, "-P", "-t", topic, "-p", "0", sent="\n".join(lines) + "\n")
@@ -34,7 +34,7 @@ def test_produce_and_consume(broker: Broker, fresh_name: Names) -> None:
 
 @pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])
 def test_keys_headers_codecs(broker: Broker, fresh_name: Names, codec: str) -> None:
-    """-K, -H and -z on the way in, -J on the way out."""
+    """Records that kcat produces with keys, headers and compression are consumed with the same keys and headers."""
     topic = fresh_name("kcat")
     sent = "".join(f"k{i}:{'v' * 100}{i}\n" for i in range(20))
     kcat(broker, "-P", "-t", topic, "-p", "0", "-K:", "-H", "a=1", "-z", codec, sent=sent)
@@ -45,7 +45,7 @@ def test_keys_headers_codecs(broker: Broker, fresh_name: Names, codec: str) -> N
 
 
 def test_list_names_the_topic(broker: Broker, fresh_name: Names) -> None:
-    """-L -J: each broker under the address that it advertises, the topic with its partitions."""
+    """`kcat -L` lists each broker at its advertised address, and the topic with its partitions."""
     topic = fresh_name("kcat")
     kcat(broker, "-P", "-t", topic, sent="x\n")
     listing = json.loads(kcat(broker, "-L", "-J"))
@@ -55,7 +55,7 @@ def test_list_names_the_topic(broker: Broker, fresh_name: Names) -> None:
 
 
 def test_query_by_time(broker: Broker, fresh_name: Names) -> None:
-    """-Q asks ListOffsets: before all records their first offset, after them the end."""
+    """`kcat -Q` returns the first offset for a timestamp before all records, and -1 or the end offset for a later one."""
     topic = fresh_name("kcat")
     kcat(broker, "-P", "-t", topic, "-p", "0", sent="a\nb\n")
     assert kcat(broker, "-Q", "-t", f"{topic}:0:1000").strip() == f"{topic} [0] offset 0"
@@ -67,7 +67,7 @@ def test_query_by_time(broker: Broker, fresh_name: Names) -> None:
 
 
 def test_a_group_member(broker: Broker, fresh_name: Names) -> None:
-    """-G joins a group, reads what is there and leaves; the second time there is nothing new."""
+    """`kcat -G` consumes all records as a group member and commits them, so a second run gets none."""
     topic, group = fresh_name("kcat"), fresh_name("group")
     kcat(broker, "-P", "-t", topic, "-p", "0", sent="a\nb\nc\n")
     options = ["-q", "-e", "-X", "auto.offset.reset=earliest", "-X", "heartbeat.interval.ms=200"]

@@ -1,7 +1,7 @@
-"""Clients that know nothing of record batches v2: old kafka-python, and librdkafka that asks for no versions.
+"""Clients that predate message format v2: old kafka-python releases, and librdkafka without ApiVersions.
 
-They write and read message sets of format v0 (brokers of 0.8 and 0.9) or v1 (0.10), and so does nobody else here. What they
-write today's clients must be able to read, and the other way round.
+They use message format v0 (for brokers 0.8 and 0.9) or v1 (for 0.10). Current clients must be able to read what they
+write, and vice versa.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from pykbroker_conformance.clients.drivers.confluent import ConfluentDriver
 
 RELEASES = ["1.4.7", "2.0.2"]
-BROKERS = ["0.8.2", "0.9", "0.10", "0.10.1"]  # that the client believes to talk to
-FALLBACKS = ["0.8.0", "0.8.2.1", "0.9.0"]  # from 0.10 on librdkafka asks for versions whatever it is told
+BROKERS = ["0.8.2", "0.9", "0.10", "0.10.1"]  # the broker versions that the client assumes
+FALLBACKS = ["0.8.0", "0.8.2.1", "0.9.0"]  # from 0.10, librdkafka always sends ApiVersions
 CODECS = ["none", "gzip", "snappy", "lz4"]
 EACH = 20
 
-NOW_MS = time.time_ns() // 1_000_000  # retention takes what is older than a week
+NOW_MS = time.time_ns() // 1_000_000  # retention deletes records older than a week
 HEADERS = (("h", b"x"),)
 
 
@@ -35,7 +35,7 @@ HEADERS = (("h", b"x"),)
 def _old_versions_are_served(broker: Any) -> None:
     lowest, _ = rawwire.api_versions(broker.bootstrap)[1]
     if lowest:
-        raise NotServed(f"Fetch below v{lowest} is not announced (KIP-896)")
+        raise NotServed(f"the broker does not advertise Fetch before v{lowest} (KIP-896)")
 
 
 @pytest.mark.parametrize("driver", ["confluent-kafka"], indirect=True)
@@ -44,7 +44,9 @@ def _old_versions_are_served(broker: Any) -> None:
 def test_old_kafka_python(
     driver: Driver, make_topic: MakeTopic, fresh_name: Names, release: str, broker_version: str
 ) -> None:
-    """Produce in every codec, read, commit, ask for offsets, join a group; and a client of today reads the same."""
+    """Old kafka-python can produce, consume, commit, list offsets and join a group, and a current client reads its
+    records.
+    """
     topic = make_topic("old")
     try:
         seen = old_libraries.run(
@@ -81,7 +83,9 @@ def believing(version: str) -> dict[str, Any]:
 def test_librdkafka_with_an_old_version_to_fall_back_on(
     driver: ConfluentDriver, make_topic: MakeTopic, version: str, codec: str
 ) -> None:
-    """Old writes, old and new read; new writes with headers, old reads without."""
+    """librdkafka with broker.version.fallback and a current client read each other's records. The old format has no
+    headers or timestamps.
+    """
     topic = make_topic("fallback")
     sent = [Message(b"v%d" % i, b"k", timestamp_ms=NOW_MS + i, headers=HEADERS) for i in range(50)]
     plain = [Message(each.value, each.key, timestamp_ms=each.timestamp_ms) for each in sent]

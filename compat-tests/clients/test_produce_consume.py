@@ -1,4 +1,4 @@
-"""Records go in and come out as they were: acks, codecs, keys, headers, times, sizes, partitions."""
+"""Produce and consume round trips: acks, compression, keys, headers, timestamps, sizes and partitions."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from pykbroker_conformance.clients.drivers.base import BrokerError, Driver, Mess
 from pykbroker_conformance.clients.topics import MakeTopic, Names
 
 UNKNOWN_TOPIC_OR_PARTITION = 3
-BIG = 2_000_000  # more than the broker takes
+BIG = 2_000_000  # above the broker's message.max.bytes
 
 
 def values_of(count: int) -> list[bytes]:
-    """Values that compress, differ, and cross a batch's size now and then."""
+    """Return distinct, compressible values of varying size."""
     return [b"%06d " % i + b"pykbroker " * (i % 40) for i in range(count)]
 
 
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
 def test_every_codec_with_every_acks(driver: Driver, make_topic: MakeTopic, acks: str, codec: str) -> None:
-    """What is produced is read back, in order and byte for byte; offsets count from 0."""
+    """With each codec and acks setting, records are consumed unchanged and in order, with offsets from 0."""
     topic, values = make_topic("codec"), values_of(300)
     acked = driver.produce(topic, [Message(value) for value in values], acks=acks, codec=codec)
     got = driver.read(topic, {0: 0}, len(values))
@@ -32,7 +32,7 @@ def test_every_codec_with_every_acks(driver: Driver, make_topic: MakeTopic, acks
 
 
 def test_keys_headers_and_nulls(driver: Driver, make_topic: MakeTopic) -> None:
-    """Null is not empty; headers keep order and repeats; a tombstone is a record like any other."""
+    """Null and empty keys and values stay distinct, and headers keep their order and duplicates."""
     topic = make_topic("shapes")
     again = "tracé" if "repeated headers" in driver.cannot else "trace"
     headers = (("trace", b"\x00\x01"), (again, b"again"), ("ünï", "wért".encode()))
@@ -51,7 +51,7 @@ def test_keys_headers_and_nulls(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_create_time_is_kept(driver: Driver, make_topic: MakeTopic) -> None:
-    """CreateTime: the producer's timestamp comes back, also when times run backwards."""
+    """With CreateTime, consumers get the producer's timestamps, even if they are out of order."""
     topic = make_topic("times")
     now_ms = int(time.time() * 1000)
     times_ms = [now_ms, now_ms - 86_400_000, now_ms - 5, now_ms + 1]
@@ -60,7 +60,7 @@ def test_create_time_is_kept(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_log_append_time_is_the_brokers(driver: Driver, make_topic: MakeTopic) -> None:
-    """message.timestamp.type=LogAppendTime: the broker's clock, whatever the producer says."""
+    """With LogAppendTime, consumers get the broker's time instead of the producer's timestamp."""
     driver.needs("append time")
     topic = make_topic("append-time", configs={"message.timestamp.type": "LogAppendTime"})
     before_ms = int(time.time() * 1000)
@@ -73,7 +73,7 @@ def test_log_append_time_is_the_brokers(driver: Driver, make_topic: MakeTopic) -
 
 @pytest.mark.parametrize("codec", ["none", "gzip"])
 def test_offsets_for_times(driver: Driver, make_topic: MakeTopic, codec: str) -> None:
-    """ListOffsets by time is exact to the record, also inside a compressed batch; none after the last."""
+    """A timestamp lookup returns the exact record, even inside a compressed batch, and no offset after the last record."""
     topic = make_topic("by-time", 2)
     start_ms = int(time.time() * 1000) - 1_000_000
     driver.produce(
@@ -89,7 +89,7 @@ def test_offsets_for_times(driver: Driver, make_topic: MakeTopic, codec: str) ->
 
 
 def test_a_big_message(driver: Driver, make_topic: MakeTopic) -> None:
-    """900 KiB in one record, below message.max.bytes, with small ones around it."""
+    """A 900 KiB record between two small ones is consumed unchanged."""
     topic = make_topic("big")
     values = [b"before", bytes(range(256)) * 3600, b"after"]
     driver.produce(topic, [Message(value) for value in values], max_bytes=BIG)
@@ -99,7 +99,7 @@ def test_a_big_message(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_too_big_a_message_is_refused(driver: Driver, make_topic: MakeTopic) -> None:
-    """Above the topic's max.message.bytes: MESSAGE_TOO_LARGE (10), and nothing is stored."""
+    """A record above the topic's max.message.bytes returns MESSAGE_TOO_LARGE and is not appended."""
     topic = make_topic("too-big", configs={"max.message.bytes": "10000"})
     with pytest.raises(BrokerError) as refused:
         driver.produce(topic, [Message(b"x" * 20_000)], max_bytes=BIG)
@@ -108,7 +108,7 @@ def test_too_big_a_message_is_refused(driver: Driver, make_topic: MakeTopic) -> 
 
 
 def test_many_partitions(driver: Driver, make_topic: MakeTopic) -> None:
-    """40 partitions at once: each keeps its own order and offsets."""
+    """When a client produces to 40 partitions at once, each partition keeps its own order and offsets."""
     partitions = 40
     topic = make_topic("many", partitions)
     sent = [Message(b"%d" % i, partition=i % partitions) for i in range(20 * partitions)]
@@ -121,7 +121,7 @@ def test_many_partitions(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_keys_choose_partitions_alike(driver: Driver, make_topic: MakeTopic) -> None:
-    """Without a partition the client hashes the key: one key, one partition; the broker just obeys."""
+    """With the client's default partitioner, records with the same key go to the same partition."""
     driver.needs("partitioner")
     topic = make_topic("keyed", 5)
     keys = [b"key-%d" % (i % 17) for i in range(170)]
@@ -134,7 +134,7 @@ def test_keys_choose_partitions_alike(driver: Driver, make_topic: MakeTopic) -> 
 
 
 def test_a_topic_comes_into_being_when_used(driver: Driver, fresh_name: Names) -> None:
-    """auto.create.topics.enable: the first Metadata request of a producer makes the topic."""
+    """With auto.create.topics.enable, producing to an unknown topic creates it."""
     topic = fresh_name("auto")
     assert driver.produce(topic, [Message(b"first")]) == [(0, 0)]
     assert [record.value for record in driver.read(topic, {0: 0}, 1)] == [b"first"]
@@ -142,7 +142,7 @@ def test_a_topic_comes_into_being_when_used(driver: Driver, fresh_name: Names) -
 
 
 def test_idempotent_producer(driver: Driver, make_topic: MakeTopic) -> None:
-    """InitProducerId and sequence numbers, over several batches in flight and two producers in turn."""
+    """Records from two consecutive idempotent producers are each stored once and in order."""
     topic, values = make_topic("idempotent"), values_of(3000)
     for half in (values[:1500], values[1500:]):
         driver.produce(topic, [Message(value) for value in half], idempotent=True)
@@ -150,7 +150,7 @@ def test_idempotent_producer(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_reading_from_the_middle_and_at_the_end(driver: Driver, make_topic: MakeTopic) -> None:
-    """A fetch from inside a batch gives the records from there on; at the end it waits for the next."""
+    """A consumer can start at an offset inside a batch, and gets no records at the log end offset."""
     topic = make_topic("middle")
     driver.produce(topic, [Message(b"%d" % i) for i in range(50)])
     assert [record.offset for record in driver.read(topic, {0: 37}, 13)] == list(range(37, 50))
@@ -159,7 +159,7 @@ def test_reading_from_the_middle_and_at_the_end(driver: Driver, make_topic: Make
 
 
 def test_several_fetches_for_much_data(driver: Driver, make_topic: MakeTopic) -> None:
-    """3 MiB with fetches limited to some 100 KiB: batches follow each other without a gap."""
+    """A consumer with a 100 kB partition fetch limit reads 3 MB over many fetches without gaps or duplicates."""
     topic = make_topic("much", 3)
     sent = [Message(b"%05d" % i + bytes(1019), partition=i % 3) for i in range(3000)]
     driver.produce(topic, sent)

@@ -1,7 +1,7 @@
-"""The broker goes away and comes back: in order (SIGTERM) and not (SIGKILL). Clients live through both.
+"""Clients across a broker restart, after a clean shutdown (SIGTERM) and after a crash (SIGKILL).
 
-What was acknowledged is there afterwards, in order and once; so are the topics, their settings and the committed
-offsets. A process that is killed loses nothing that the operating system already holds.
+Acknowledged records must survive in order and without duplicates, as must topics, configs and committed offsets.
+Killing the process loses nothing that it has already written to the operating system.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def test_everything_is_there_afterwards(
     fresh_name: Names,
     interruption: Interruption,
 ) -> None:
-    """Records of every kind, settings, committed offsets; and offsets go on where they stood."""
+    """Records, topic configs and committed offsets survive a restart, and new records continue at the next offset."""
     topic, group = make_topic("kept", 3, {"retention.ms": "777777777777"}), fresh_name("group")
     sent = [
         Message(b"%d" % i, b"k%d" % i, i % 3, 1_700_000_000_000 + i, (("h", b"%d" % i),)) for i in range(300)
@@ -74,14 +74,14 @@ def test_everything_is_there_afterwards(
 def test_an_idempotent_producer_lives_on(
     driver: Driver, own_broker: BrokerProcess, make_topic: MakeTopic, interruption: Interruption
 ) -> None:
-    """Sequence numbers are remembered: the producer goes on, also with what was in flight."""
+    """An idempotent producer continues across a restart without losing or duplicating records that were in flight."""
     topic = make_topic("lives")
     with driver.producer(idempotent=True) as producer:
         for i in range(400):
             producer.send(topic, Message(b"%d" % i))
         acked = producer.flush()
         for i in range(400, 600):
-            producer.send(topic, Message(b"%d" % i))  # perhaps in flight when the broker goes
+            producer.send(topic, Message(b"%d" % i))  # may be in flight when the broker stops
         interruption(own_broker)
         for i in range(600, 800):
             producer.send(topic, Message(b"%d" % i))
@@ -98,7 +98,7 @@ def test_a_group_lives_on(
     fresh_name: Names,
     interruption: Interruption,
 ) -> None:
-    """Members find the coordinator again and go on from what was committed, each record to one of them."""
+    """After a restart, group members find the coordinator again and continue, and each record is consumed exactly once."""
     topic = make_topic("group-lives", 4)
     with Group(driver, fresh_name("group"), topic, "range") as group:
         group.join()
@@ -109,5 +109,5 @@ def test_a_group_lives_on(
         interruption(own_broker)
         make_topic.wait_led(topic, 4)
         sent += driver.produce(topic, [Message(b"b", partition=i % 4) for i in range(100)])
-        group.wait("200 records taken", lambda: len(group.taken()) >= 200, 40)
+        group.wait("200 records consumed", lambda: len(group.taken()) >= 200, 40)
     group.assert_each_exactly_once(sent)

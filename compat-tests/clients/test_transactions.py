@@ -1,4 +1,4 @@
-"""Transactions through the clients: all or nothing for readers of committed records, offsets too, one owner of an id."""
+"""Transactions through client libraries: atomicity, isolation, transactional offsets and fencing."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ FENCED = {47, 90, -144}
 def _transactions_are_served(subject: Subject, driver: Driver) -> None:
     for request in NEEDED:
         if request.key not in subject.announced:
-            raise NotServed(f"{api_name(request)} is not announced")
+            raise NotServed(f"the broker does not advertise {api_name(request)}")
     driver.needs("transactions")
 
 
 @pytest.fixture
 def transactional_id(subject: Subject) -> str:
-    """A fresh one whose coordinator is up: how long clients wait for that is not asked here."""
+    """Return a new transactional ID whose coordinator is ready, so that no test depends on a client's startup timeouts."""
     with contextlib.closing(Kafka(subject)) as kafka:
         return kafka.transactional_id()
 
@@ -49,13 +49,13 @@ def open_with(driver: Driver, transactional_id: str) -> Producer:
 
 
 def values(driver: Driver, topic: str, count: int, *, committed_only: bool) -> list[bytes | None]:
-    """The first `count` values of partition 0."""
+    """Return the first `count` values of partition 0."""
     got = driver.read(topic, {0: 0}, count, committed_only=committed_only)
     return [record.value for record in got]
 
 
 def test_commit_and_abort(driver: Driver, make_topic: MakeTopic, transactional_id: str) -> None:
-    """Of three transactions the aborted one is hidden from read_committed, and read_uncommitted sees all."""
+    """read_committed hides the records of an aborted transaction, and read_uncommitted returns all records."""
     topic = make_topic("all-or-nothing")
     with open_with(driver, transactional_id) as producer:
         for value, end in ((b"a", producer.commit), (b"b", producer.abort), (b"c", producer.commit)):
@@ -72,7 +72,7 @@ def test_commit_and_abort(driver: Driver, make_topic: MakeTopic, transactional_i
 def test_an_open_transaction_holds_readers_back(
     driver: Driver, make_topic: MakeTopic, transactional_id: str
 ) -> None:
-    """read_committed stops at the last stable offset: also what others wrote after it has to wait."""
+    """read_committed stops at an open transaction, which also hides later records from other producers until it commits."""
     topic = make_topic("open")
     with open_with(driver, transactional_id) as producer:
         producer.begin()
@@ -86,7 +86,7 @@ def test_an_open_transaction_holds_readers_back(
 
 
 def test_several_partitions_at_once(driver: Driver, make_topic: MakeTopic, transactional_id: str) -> None:
-    """One transaction over two topics and three partitions: all of it is there, or nothing."""
+    """A transaction over three partitions of two topics commits or aborts atomically."""
     one, two = make_topic("one"), make_topic("two", 2)
     with open_with(driver, transactional_id) as producer:
         for value, end in ((b"no", producer.abort), (b"yes", producer.commit)):
@@ -104,7 +104,7 @@ def test_several_partitions_at_once(driver: Driver, make_topic: MakeTopic, trans
 def test_offsets_go_with_the_records(
     driver: Driver, make_topic: MakeTopic, fresh_name: Names, transactional_id: str
 ) -> None:
-    """Consume, transform, produce: the group's offset is committed with the records, and dropped with them."""
+    """In a consume-transform-produce loop, the group's offsets commit or abort together with the records."""
     driver.needs("send_offsets")
     source, target, group = make_topic("source"), make_topic("target"), fresh_name("group")
     driver.produce(source, [Message(b"%d" % i) for i in range(4)])
@@ -123,7 +123,7 @@ def test_offsets_go_with_the_records(
 def test_a_second_producer_fences_the_first(
     driver: Driver, make_topic: MakeTopic, transactional_id: str
 ) -> None:
-    """Whoever opens the same transactional id aborts what the first left open, and the first cannot go on."""
+    """A second producer with the same transactional ID aborts the first one's open transaction and fences that producer."""
     driver.needs("fencing")
     topic = make_topic("fenced")
     first = open_with(driver, transactional_id)

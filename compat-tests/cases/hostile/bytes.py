@@ -1,4 +1,4 @@
-"""What hostile cases send, and how they look whether the broker lives."""
+"""Helpers that build malformed input and check that the broker survives it."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from wire.schema import Message
 
 
 def framed(body: bytes) -> bytes:
-    """Behind its length."""
+    """Prefix `body` with its size."""
     return struct.pack(">i", len(body)) + body
 
 
 def raw_request(api: Message, version: int, body: bytes, correlation_id: int = 1) -> bytes:
-    """A frame with a right header and this body."""
+    """Build a frame with a valid request header and the given body."""
     assert api.key is not None
     return framed(build_request_header(api.key, version, correlation_id, "hostile") + body)
 
 
 def still_serves(kafka: Kafka) -> bool:
-    """Whether another client is answered, on a connection of its own."""
+    """Return whether the broker responds to Metadata on a new connection."""
     with kafka.connection() as other:
         return bool(other.ask(MetadataRequest(topics=[]), kafka.subject.metadata_version).brokers)
 
 
 def closes(kafka: Kafka, connection: Connection, data: bytes) -> bool:
-    """Whether the broker closes the connection for these bytes, without an answer, and goes on serving others."""
+    """Send `data` and return whether the broker closes the connection without a response and keeps serving others."""
     connection.send_raw(data)
     return connection.wait_closed() and still_serves(kafka)

@@ -1,4 +1,4 @@
-"""Frames that are none: the connection ends, the broker goes on, nothing is allocated for a number that was announced."""
+"""Malformed and incomplete frames. The broker must keep serving and must not allocate memory for a declared size."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ FOREIGN = {
 @pytest.mark.parametrize("what", LENGTHS)
 @case(feature="frames", why="NetworkReceive.readFrom; socket.request.max.bytes")
 def test_a_length_that_no_frame_has(kafka: Kafka, what: str) -> None:
-    """A negative length, or one above the limit, closes the connection at once."""
+    """The broker closes the connection immediately if a frame's size is negative or above socket.request.max.bytes."""
     assert closes(kafka, kafka.connection(), struct.pack(">i", LENGTHS[what]))
 
 
 @pytest.mark.parametrize("size", [0, 1, 7, 9])
 @case(feature="frames", why="RequestHeader.parse")
 def test_a_frame_shorter_than_a_header(kafka: Kafka, size: int) -> None:
-    """A frame that ends within the request header closes the connection."""
+    """The broker closes the connection if a frame ends inside the request header."""
     header = struct.pack(">hhihs", 3, 1, 1, 1, b"c")
     assert closes(kafka, kafka.connection(), framed(header[:size]))
 
@@ -43,14 +43,14 @@ def test_a_frame_shorter_than_a_header(kafka: Kafka, size: int) -> None:
 @pytest.mark.parametrize("what", FOREIGN)
 @case(feature="foreign protocols", why="NetworkReceive.readFrom")
 def test_another_protocol(kafka: Kafka, what: str) -> None:
-    """Bytes of another protocol close the connection; Kafka's own protocol goes on."""
+    """The broker closes a connection that sends another protocol, such as HTTP, TLS or SSH, and keeps serving others."""
     assert closes(kafka, kafka.connection(), FOREIGN[what])
 
 
 @pytest.mark.parametrize("key", [-1, 999, 32767])
 @case(feature="unknown requests", why="RequestHeader.parse")
 def test_an_unknown_key(kafka: Kafka, key: int) -> None:
-    """A request of an unknown API closes the connection."""
+    """The broker closes the connection on an unknown API key."""
     assert closes(kafka, kafka.connection(), framed(struct.pack(">hhih", key, 0, 1, -1)))
 
 
@@ -61,7 +61,7 @@ def test_an_unknown_key(kafka: Kafka, key: int) -> None:
     why="RequestHeader.parse; SocketServer.processCompletedReceives",
 )
 def test_a_version_above_all(kafka: Kafka, api: Message, version: int) -> None:
-    """A version above those announced closes the connection; of ApiVersions it is answered UNSUPPORTED_VERSION."""
+    """The broker closes the connection on a version above the advertised range. ApiVersions returns UNSUPPORTED_VERSION."""
     data = bytearray(frame(well_formed(kafka, api), version))
     struct.pack_into(">h", data, 6, version + 100)
     if api is not ApiVersionsRequest:
@@ -76,7 +76,7 @@ def test_a_version_above_all(kafka: Kafka, api: Message, version: int) -> None:
 
 @case(*APIS, versions="latest", feature="unknown versions", why="RequestHeader.parse")
 def test_a_negative_version(kafka: Kafka, api: Message, version: int) -> None:
-    """A version below zero closes the connection, of ApiVersions too unless it is answered UNSUPPORTED_VERSION."""
+    """The broker closes the connection on a negative API version. ApiVersions can return UNSUPPORTED_VERSION instead."""
     data = bytearray(frame(well_formed(kafka, api), version))
     struct.pack_into(">h", data, 6, -1)
     connection = kafka.connection()
@@ -89,20 +89,20 @@ def test_a_negative_version(kafka: Kafka, api: Message, version: int) -> None:
 
 @case(*APIS, versions="latest", feature="cut requests", why="RequestContext.parseRequest")
 def test_a_body_without_its_last_byte(kafka: Kafka, api: Message, version: int) -> None:
-    """A body that ends one byte too early, in a frame of that size, closes the connection."""
+    """The broker closes the connection if a complete frame lacks the last byte of the request body."""
     whole = frame(well_formed(kafka, api), version)[4:]
     assert closes(kafka, kafka.connection(), framed(whole[:-1]))
 
 
 @case(*APIS, versions="latest", feature="cut requests", why="RequestContext.parseRequest")
 def test_no_body_at_all(kafka: Kafka, api: Message, version: int) -> None:
-    """A frame that ends behind its header closes the connection."""
+    """The broker closes the connection if a frame has a request header but no body."""
     assert closes(kafka, kafka.connection(), raw_request(api, version, b""))
 
 
 @case(*APIS, versions="latest", feature="cut requests", why="KafkaChannel.read")
 def test_half_a_frame_and_an_end(kafka: Kafka, api: Message, version: int) -> None:
-    """Who sends half a request and goes is forgotten: the broker goes on."""
+    """A client that disconnects after sending half a request does not affect other clients."""
     data = frame(well_formed(kafka, api), version)
     with kafka.connection() as connection:
         connection.send_raw(data[: len(data) // 2])
@@ -117,10 +117,10 @@ def test_half_a_frame_and_an_end(kafka: Kafka, api: Message, version: int) -> No
     FetchRequest,
     versions="latest",
     feature="slow peers",
-    why="SocketServer: one slow channel stops no other",
+    why="SocketServer: a slow channel does not block other channels",
 )
 def test_half_a_frame_and_silence(kafka: Kafka, api: Message, version: int) -> None:
-    """While one client sends half a request, others are served; when the rest comes, it is answered."""
+    """A partial request does not block other clients, and gets a response when the rest arrives."""
     request = well_formed(kafka, api)
     data = frame(request, version)
     connection = kafka.connection(about=request)
@@ -133,7 +133,7 @@ def test_half_a_frame_and_silence(kafka: Kafka, api: Message, version: int) -> N
 
 @case(*APIS, versions="latest", feature="slow peers", why="NetworkReceive.readFrom")
 def test_one_byte_at_a_time(kafka: Kafka, api: Message, version: int) -> None:
-    """A request that comes byte by byte is answered like any other."""
+    """A request that arrives one byte at a time gets a response."""
     request = well_formed(kafka, api)
     data = frame(request, version)
     connection = kafka.connection(about=request)

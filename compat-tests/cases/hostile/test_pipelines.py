@@ -1,4 +1,4 @@
-"""Many requests on one connection, and peers that do not read, do not end, or come in crowds."""
+"""Pipelined requests, slow and half-closed clients, many connections and large requests."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from wire.messages.produce import ProduceRequest
 LONG_POLL_MS = 400
 
 
-@case(MetadataRequest, feature="pipelines", why="SocketServer: a channel is muted until its answer is sent")
+@case(MetadataRequest, feature="pipelines", why="SocketServer mutes a channel until its response is sent")
 def test_a_hundred_requests_at_once(kafka: Kafka, version: int) -> None:
-    """A hundred requests sent in one go are answered one by one, in their order."""
+    """100 pipelined requests get their responses in request order."""
     connection = kafka.connection()
     connection.send_raw(b"".join(frame(MetadataRequest(topics=[]), version, number) for number in range(100)))
     answered = [int.from_bytes(connection.receive_frame()[:4], "big") for _ in range(100)]
@@ -27,7 +27,7 @@ def test_a_hundred_requests_at_once(kafka: Kafka, version: int) -> None:
     ProduceRequest, versions="3+", feature="pipelines", why="KIP-98: five batches in flight keep their order"
 )
 def test_produced_in_order(kafka: Kafka, version: int) -> None:
-    """Batches that are sent without waiting are appended in the order in which they were sent."""
+    """Pipelined Produce requests are appended in the order sent."""
     topic = kafka.topic()
     connection = kafka.connection(about=produce_request(topic, b""))
     for number in range(20):
@@ -41,10 +41,10 @@ def test_produced_in_order(kafka: Kafka, version: int) -> None:
     FetchRequest,
     versions="4+",
     feature="pipelines",
-    why="SocketServer: a channel is muted until its answer is sent",
+    why="SocketServer mutes a channel until its response is sent",
 )
 def test_behind_a_long_poll(kafka: Kafka, version: int) -> None:
-    """A request behind a fetch that waits is answered after it, however quick it would be."""
+    """A request that follows a waiting fetch on the same connection gets its response only after the fetch completes."""
     topic = kafka.topic()
     waiting = fetch_request(topic, max_wait_ms=LONG_POLL_MS)
     connection = kafka.connection(about=waiting)
@@ -59,7 +59,7 @@ def test_behind_a_long_poll(kafka: Kafka, version: int) -> None:
 
 @case(MetadataRequest, versions="latest", feature="pipelines", why="SocketServer.processCompletedReceives")
 def test_garbage_behind_a_request(kafka: Kafka, version: int) -> None:
-    """A request in front of a frame that is none is answered before the connection ends."""
+    """A valid request that precedes a malformed frame gets its response before the broker closes the connection."""
     connection = kafka.connection()
     good = MetadataRequest(topics=[])
     connection.send(good, version)
@@ -71,7 +71,7 @@ def test_garbage_behind_a_request(kafka: Kafka, version: int) -> None:
 
 @case(MetadataRequest, versions="latest", feature="half-open peers", why="KafkaChannel; Selector")
 def test_a_peer_that_will_send_no_more(kafka: Kafka, version: int) -> None:
-    """Who closes its sending side after a request still gets the answer, and then the connection ends."""
+    """A client that shuts down its sending side after a request gets the response, and then the connection is closed."""
     connection = kafka.connection()
     connection.send(MetadataRequest(topics=[]), version)
     connection.half_close()
@@ -81,7 +81,7 @@ def test_a_peer_that_will_send_no_more(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="latest", feature="half-open peers", why="DelayedFetch; SocketServer")
 def test_a_peer_that_goes_while_it_waits(kafka: Kafka, version: int) -> None:
-    """Who resets the connection while its fetch waits is forgotten; records go on."""
+    """Clients that reset their connections during a waiting fetch do not affect later Produce and Fetch requests."""
     topic = kafka.topic()
     for _ in range(10):
         waiting = fetch_request(topic, max_wait_ms=5_000)
@@ -96,11 +96,11 @@ def test_a_peer_that_goes_while_it_waits(kafka: Kafka, version: int) -> None:
     FetchRequest,
     versions="latest",
     feature="slow peers",
-    why="SocketServer: one slow channel stops no other",
+    why="SocketServer: a slow channel does not block other channels",
     also=(ProduceRequest,),
 )
 def test_a_peer_that_does_not_read(kafka: Kafka, version: int) -> None:
-    """Answers of 20 MB that nobody reads hold up nobody else; read at last, they are whole and in order."""
+    """20 MB of unread responses do not block other clients, and arrive complete and in order when the client reads them."""
     topic = kafka.topic(max_message_bytes=2 << 20)
     assert kafka.produce(topic, b"x" * (1 << 20)).error_code == 0
     request = fetch_request(topic, max_bytes=4 << 20, partition_max_bytes=4 << 20)
@@ -115,7 +115,7 @@ def test_a_peer_that_does_not_read(kafka: Kafka, version: int) -> None:
 
 @case(ApiVersionsRequest, versions="latest", feature="crowds", why="SocketServer; max.connections")
 def test_many_idle_connections(kafka: Kafka, version: int) -> None:
-    """Two hundred connections that say nothing are no hindrance, and each one is served when it speaks."""
+    """200 idle connections do not block other clients, and each gets a response when it sends a request."""
     request = ApiVersionsRequest(client_software_name="crowd", client_software_version="1")
     crowd = [kafka.connection() for _ in range(200)]
     assert still_serves(kafka)
@@ -124,7 +124,7 @@ def test_many_idle_connections(kafka: Kafka, version: int) -> None:
 
 @case(MetadataRequest, versions="latest", feature="crowds", why="SocketServer")
 def test_connections_that_come_and_go(kafka: Kafka) -> None:
-    """Two hundred connections that are opened and reset at once leave nothing behind that hinders."""
+    """The broker keeps serving after 200 connections are opened and immediately reset."""
     for _ in range(200):
         kafka.connection().reset()
     assert still_serves(kafka)
@@ -132,7 +132,7 @@ def test_connections_that_come_and_go(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="4+", feature="large requests", why="socket.request.max.bytes")
 def test_a_large_request(kafka: Kafka, version: int) -> None:
-    """A request of some hundred kilobytes, with thousands of names, is answered in full."""
+    """A Metadata request of about 250 kB, with 3,000 topic names, gets a complete response."""
     names = [f"{'n' * 80}-{number}" for number in range(3000)]
     request = MetadataRequest(
         topics=[MetadataRequestTopic(name=name) for name in names], allow_auto_topic_creation=False

@@ -1,4 +1,4 @@
-"""Lengths and counts inside of a request that its bytes do not bear out."""
+"""Requests whose lengths, counts, strings or tagged fields are invalid."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from wire.messages.produce import ProduceRequest
 from wire.records.batch import crc32c
 from wire.schema import Message
 
-# What stands before the first array of a body, in versions without compact encoding.
+# For each API, a non-flexible version and the bytes of the body that precede its first array.
 BEFORE_ARRAY: dict[Message, tuple[int, bytes]] = {
     ProduceRequest: (3, b"\xff\xff" + b"\xff\xff" + b"\0\0\x10\0"),
     FetchRequest: (4, b"\xff\xff\xff\xff" + bytes(8) + b"\0\x10\0\0" + b"\0"),
@@ -37,7 +37,7 @@ BEFORE_ARRAY: dict[Message, tuple[int, bytes]] = {
     DeleteTopicsRequest: (1, b""),
     JoinGroupRequest: (1, b"\0\1g" + b"\0\0\x27\x10" * 2 + b"\0\0" + b"\0\1t"),
 }
-# The same in the flexible version, where the count is a varint.
+# The same for a flexible version, where the array length is a varint.
 BEFORE_COMPACT_ARRAY: dict[Message, tuple[int, bytes]] = {
     ProduceRequest: (9, b"\0" + b"\xff\xff" + b"\0\0\x10\0"),
     MetadataRequest: (9, b""),
@@ -47,7 +47,7 @@ BEFORE_COMPACT_ARRAY: dict[Message, tuple[int, bytes]] = {
     DeleteTopicsRequest: (4, b""),
     FindCoordinatorRequest: (4, b"\0"),
 }
-# What stands before a first string that must not be null.
+# For each API, a version and the bytes of the body that precede its first non-nullable string.
 BEFORE_STRING: dict[Message, tuple[int, bytes]] = {
     FindCoordinatorRequest: (1, b""),
     HeartbeatRequest: (0, b""),
@@ -60,16 +60,26 @@ BEFORE_STRING: dict[Message, tuple[int, bytes]] = {
 
 
 @pytest.mark.parametrize("count", [2**31 - 1, 1 << 20])
-@case(*BEFORE_ARRAY, versions="latest", feature="counts and lengths", why="the generated messages' read()")
+@case(
+    *BEFORE_ARRAY,
+    versions="latest",
+    feature="counts and lengths",
+    why="The read() methods of Kafka's generated message classes",
+)
 def test_an_array_count_beyond_the_frame(kafka: Kafka, api: Message, count: int) -> None:
-    """A count of more elements than the frame has bytes closes the connection, and takes no memory."""
+    """The broker closes the connection if an array length exceeds the number of bytes left in the frame."""
     version, before = BEFORE_ARRAY[api]
     assert closes(kafka, kafka.connection(), raw_request(api, version, before + struct.pack(">i", count)))
 
 
-@case(*BEFORE_ARRAY, versions="latest", feature="counts and lengths", why="the generated messages' read()")
+@case(
+    *BEFORE_ARRAY,
+    versions="latest",
+    feature="counts and lengths",
+    why="The read() methods of Kafka's generated message classes",
+)
 def test_a_negative_array_count(kafka: Kafka, api: Message) -> None:
-    """A count below -1, or -1 (null) where null is not allowed, closes the connection."""
+    """The broker closes the connection on length -1 for a non-nullable array, and keeps serving after a length below -1."""
     version, before = BEFORE_ARRAY[api]
     if api not in (MetadataRequest, OffsetFetchRequest):
         assert closes(kafka, kafka.connection(), raw_request(api, version, before + struct.pack(">i", -1)))
@@ -83,10 +93,10 @@ def test_a_negative_array_count(kafka: Kafka, api: Message) -> None:
     *BEFORE_COMPACT_ARRAY,
     versions="latest",
     feature="counts and lengths",
-    why="KIP-482; the generated messages' read()",
+    why="KIP-482; the read() methods of Kafka's generated message classes",
 )
 def test_a_compact_array_count_beyond_the_frame(kafka: Kafka, api: Message) -> None:
-    """A varint count of more elements than the frame has bytes closes the connection."""
+    """The broker closes the connection if a compact array length exceeds the number of bytes left in the frame."""
     version, before = BEFORE_COMPACT_ARRAY[api]
     assert closes(kafka, kafka.connection(), raw_request(api, version, before + b"\xff\xff\xff\xff\x07"))
 
@@ -95,15 +105,20 @@ def test_a_compact_array_count_beyond_the_frame(kafka: Kafka, api: Message) -> N
     *BEFORE_COMPACT_ARRAY, versions="latest", feature="counts and lengths", why="ByteUtils.readUnsignedVarint"
 )
 def test_a_varint_without_end(kafka: Kafka, api: Message) -> None:
-    """A varint of more than five bytes closes the connection."""
+    """The broker closes the connection on a varint that is longer than five bytes."""
     version, before = BEFORE_COMPACT_ARRAY[api]
     assert closes(kafka, kafka.connection(), raw_request(api, version, before + b"\x80" * 16))
 
 
 @pytest.mark.parametrize("length", [32767, 1000, -1])
-@case(*BEFORE_STRING, versions="latest", feature="counts and lengths", why="the generated messages' read()")
+@case(
+    *BEFORE_STRING,
+    versions="latest",
+    feature="counts and lengths",
+    why="The read() methods of Kafka's generated message classes",
+)
 def test_a_string_length_that_is_wrong(kafka: Kafka, api: Message, length: int) -> None:
-    """A string longer than the frame, or a null one where null is not allowed, closes the connection."""
+    """The broker closes the connection on a string that extends past the frame, or on null for a non-nullable string."""
     version, before = BEFORE_STRING[api]
     assert closes(
         kafka, kafka.connection(), raw_request(api, version, before + struct.pack(">h", length) + b"abc")
@@ -112,7 +127,7 @@ def test_a_string_length_that_is_wrong(kafka: Kafka, api: Message, length: int) 
 
 @case(feature="counts and lengths", why="RequestHeader.parse")
 def test_a_client_id_beyond_the_frame(kafka: Kafka) -> None:
-    """A client id longer than the frame closes the connection."""
+    """The broker closes the connection if the client ID extends past the end of the frame."""
     assert closes(kafka, kafka.connection(), framed(struct.pack(">hhih", 3, 1, 1, 1000) + b"short"))
 
 
@@ -124,7 +139,7 @@ def test_a_client_id_beyond_the_frame(kafka: Kafka) -> None:
     differs="text-is-utf-8",
 )
 def test_a_string_that_is_no_utf_8(kafka: Kafka, api: Message) -> None:
-    """A name that is no UTF-8 is answered as the name of nothing, or the connection is closed; the broker goes on."""
+    """A string with invalid UTF-8 gets a response, as in Kafka, or the broker closes the connection and keeps serving."""
     version, before = BEFORE_STRING[api]
     connection = kafka.connection()
     connection.send_raw(raw_request(api, version, before + b"\0\4\xff\xfe\xc3\x28" + bytes(64)))
@@ -137,7 +152,9 @@ def test_a_string_that_is_no_utf_8(kafka: Kafka, api: Message) -> None:
 
 @case(MetadataRequest, versions="9+", feature="tagged fields", why="KIP-482", differs="tags-once")
 def test_the_same_unknown_tag_twice(kafka: Kafka, version: int) -> None:
-    """A tag that stands twice is passed over, or the connection is closed; the broker goes on."""
+    """A duplicate unknown tag in the header is ignored, as in Kafka, or the broker closes the connection and keeps
+    serving.
+    """
     connection = kafka.connection()
     connection.send(MetadataRequest(topics=[]), version, header_tags=b"\x02\x01\x00\x01\x00")
     try:
@@ -157,7 +174,7 @@ BAD_TAGS = {
 @pytest.mark.parametrize("what", BAD_TAGS)
 @case(MetadataRequest, versions="9+", feature="tagged fields", why="KIP-482; RawTaggedField")
 def test_tagged_fields_beyond_the_frame(kafka: Kafka, version: int, what: str) -> None:
-    """Tagged fields of the header that go beyond the frame close the connection."""
+    """The broker closes the connection if the header's tagged fields extend past the frame or have a negative size."""
     connection = kafka.connection()
     connection.send(MetadataRequest(topics=[]), version, header_tags=BAD_TAGS[what], answered=False)
     assert connection.wait_closed()
@@ -166,7 +183,7 @@ def test_tagged_fields_beyond_the_frame(kafka: Kafka, version: int, what: str) -
 
 @case(ProduceRequest, versions="3+", feature="records", why="DefaultRecordBatch; LogValidator")
 def test_a_batch_that_announces_too_many_records(kafka: Kafka) -> None:
-    """A batch with a count of two thousand million records is refused, and the partition goes on."""
+    """A batch that declares 2^31 - 1 records returns INVALID_RECORD, and the partition accepts later batches."""
     topic = kafka.topic()
     lie = bytearray(batch(b"x"))
     struct.pack_into(">i", lie, 57, 2**31 - 1)
@@ -178,7 +195,7 @@ def test_a_batch_that_announces_too_many_records(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="records", why="MemoryRecords; LogValidator")
 def test_records_that_are_none(kafka: Kafka) -> None:
-    """Bytes that are no record batch are refused or close the connection, and the partition goes on."""
+    """Garbage in place of a record batch returns an error or closes the connection, and the partition stays writable."""
     topic = kafka.topic()
     for garbage in (b"\xff" * 80, bytes(80), b"short"):
         connection = kafka.connection(about=produce_request(topic, b""))

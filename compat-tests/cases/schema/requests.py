@@ -1,8 +1,8 @@
-"""A well-formed request for every API that Apache Kafka announces, as plain data; 3.9 announces those between brokers too.
+"""A well-formed request, as plain data, for every API that Apache Kafka advertises, including 3.9's inter-broker APIs.
 
-Each has an element in every array that matters, and does no harm: it is about a topic of ours, a name that nobody has, a
-broker that does not exist (9999), a stale epoch, or it only validates. Values hold for all versions: what a version lacks is
-left out.
+Each request has an element in every relevant array and is harmless: it names the suite's own topic, an unused name, an
+unknown broker (9999) or a stale epoch, or it sets validate_only. The same values serve all versions, because fields
+that a version lacks are omitted.
 """
 
 from __future__ import annotations
@@ -13,43 +13,43 @@ from typing import Any, NamedTuple
 from pykbroker_conformance.frame import Kafka, Topic, all_requests, api_name, batch, make
 from wire.schema import Message
 
-NOBODY = 9999  # a broker id that no broker has
-PRODUCER = 987_654_321  # a producer id that no broker gave out
+NOBODY = 9999  # an unused broker ID
+PRODUCER = 987_654_321  # a producer ID that no broker has allocated
 UUID_TEXT = "AAAAAAAAAAAAAAAAAAAAAQ"
 
 CONTROLLERS_OWN = {
     "Vote", "BeginQuorumEpoch", "EndQuorumEpoch", "FetchSnapshot", "BrokerRegistration", "BrokerHeartbeat",
     "ControllerRegistration", "AssignReplicasToDirs", "UpdateRaftVoter",
 }  # fmt: skip
-"""Served on a controller's listener alone, never announced to clients."""
+"""APIs that only a controller listener supports. Brokers never advertise them to clients."""
 
 UNUSUAL = {
-    "Envelope": "between brokers only; on another listener Kafka closes the connection",
-    "ListClientMetricsResources": "the older name of ListConfigResources v0",
-    "Produce": "v0 to v2 are announced and not served: a case of its own",
+    "Envelope": "inter-broker only; Kafka closes the connection on any other listener",
+    "ListClientMetricsResources": "the former name of ListConfigResources v0",
+    "Produce": "v0 to v2 are advertised but not supported, so Produce has separate cases",
 }
 
 
 class Scene(NamedTuple):
-    """What requests can be about."""
+    """The resources that a request can name."""
 
     topic: Topic
-    name: str  # a fresh one, for whatever needs one
-    node: int  # a broker that exists
+    name: str  # a unique name for any group, user or other resource
+    node: int  # the ID of a live broker
 
     @property
     def partitions(self) -> list[dict[str, Any]]:
-        """The topic by name, with partition numbers under both names that they have."""
+        """A topic list with the topic's name and partition 0."""
         return [{"name": self.topic.name, "partitions": [0]}]
 
 
 def _acl(scene: Scene) -> dict[str, Any]:
     return {
-        "resource_type_filter": 2,  # topics
+        "resource_type_filter": 2,  # TOPIC
         "resource_name_filter": scene.name,
         "principal_filter": None,
         "host_filter": None,
-        "operation": 1,  # any
+        "operation": 1,  # ANY
         "permission_type": 1,
     }
 
@@ -66,7 +66,7 @@ def _share_state(scene: Scene, **partition: Any) -> dict[str, Any]:
 
 
 def _heartbeat(scene: Scene) -> dict[str, Any]:
-    """A member that nobody knows leaves."""
+    """Return a heartbeat with which an unknown member leaves."""
     return {"group_id": scene.name, "member_id": UUID_TEXT, "member_epoch": -1}
 
 
@@ -290,7 +290,7 @@ SECURITY: dict[str, Callable[[Scene], dict[str, Any]]] = {
             {
                 "resource_type": 2,
                 "resource_name": s.name,
-                "principal": "nobody",  # without a type: refused
+                "principal": "nobody",  # rejected, because it has no principal type
                 "host": "*",
                 "operation": 3,
                 "permission_type": 3,
@@ -344,14 +344,14 @@ APIS = tuple(api for api in all_requests() if api_name(api) in BUILDERS and api_
 
 
 def scene(kafka: Kafka) -> Scene:
-    """A topic that all schema cases share, and a name of this check's own."""
+    """Return the topic that all schema cases share, with a name that is unique to this check."""
     shared = kafka.subject.shared
     if "schema topic" not in shared:
         shared["schema topic"] = kafka.topic()
-        kafka.group()  # the first group brings the coordinators up
+        kafka.group()  # the first group starts the group coordinators
     return Scene(shared["schema topic"], kafka.name("schema"), min(kafka.subject.nodes))
 
 
 def well_formed(kafka: Kafka, api: Message) -> Any:
-    """A request of this API that every broker which serves it must answer."""
+    """Return a request to which every broker that supports the API must respond."""
     return make(api, BUILDERS[api_name(api)](scene(kafka)))

@@ -1,8 +1,8 @@
-"""Every version of every API that is announced answers a well-formed request in its own schema, and with nothing else.
+"""Every advertised version of every API must respond to a well-formed request in that version's schema.
 
-That the header has the right version, that the correlation id is the request's, and that the body is read to its end is
-checked in every exchange of the suite; here, that nothing unknown is in it, and that the envelope of a request may be
-anything that the protocol allows.
+Every exchange in the suite already checks the response header version, the correlation ID, and that the body has no
+trailing bytes. These cases add that a response has no unknown tagged fields, and that the broker accepts any request
+header and framing that the protocol allows.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from wire.messages.produce import ProduceRequest
 from wire.records.legacy import write_message
 from wire.schema import Array, Group, Message
 
-TAG = 9_001  # a tag that no field has
-HEADER_TAGS = b"\x01" + b"\xa9\x46" + b"\x03odd"  # one field: the tag, its size, its bytes
+TAG = 9_001  # a tag that no message defines
+HEADER_TAGS = b"\x01" + b"\xa9\x46" + b"\x03odd"  # one field: tag, size, data
 
 
 def unknown_tags(group: Group, obj: Any, path: str = "") -> list[str]:
-    """Where an answer has tagged fields that its schema does not know."""
+    """Return the paths at which a response has tagged fields that its schema does not define."""
     found = [f"{path or group.name}: {obj.unknown_tags}"] if obj.unknown_tags else []
     for field in group.fields:
         kind, value = field.type, getattr(obj, field.name)
@@ -34,25 +34,25 @@ def unknown_tags(group: Group, obj: Any, path: str = "") -> list[str]:
 
 def check_answer(answer: Any) -> None:
     assert not unknown_tags(answer._group, answer), (
-        "the answer has tagged fields that its version does not have"
+        "the response has tagged fields that its version does not define"
     )
 
 
-@case(*APIS, feature="answers", why="KIP-482; the message definitions")
+@case(*APIS, feature="answers", why="KIP-482; Kafka's JSON message definitions")
 def test_a_well_formed_request(kafka: Kafka, api: Message, version: int) -> None:
-    """The answer is in the schema of the request's version, to its last byte, without unknown tagged fields."""
+    """The response matches the schema of the request's version, with no trailing bytes and no unknown tagged fields."""
     check_answer(kafka.ask(well_formed(kafka, api), version))
 
 
-@case(ProduceRequest, versions="3+", feature="answers", why="KIP-98; the message definitions")
+@case(ProduceRequest, versions="3+", feature="answers", why="KIP-98; Kafka's JSON message definitions")
 def test_produce(kafka: Kafka, version: int) -> None:
-    """A Produce of one record batch is answered in the schema of its version."""
+    """The response to a Produce request with one record batch matches the schema of the request's version."""
     check_answer(kafka.ask(well_formed(kafka, ProduceRequest), version))
 
 
 @case(ProduceRequest, versions="0-2", feature="answers", why="KIP-896, KAFKA-18659; ProduceRequest.json")
 def test_produce_of_message_sets(kafka: Kafka, version: int) -> None:
-    """Announced for the sake of old clients: it is answered in its schema, or the connection is closed."""
+    """An advertised Produce v0 to v2 gets a response in its schema or, as in Kafka 4.x, the broker closes the connection."""
     message = bytearray()
     write_message(message, min(version, 1), 0, 1_000, None, b"x")
     topic = scene(kafka).topic
@@ -61,12 +61,14 @@ def test_produce_of_message_sets(kafka: Kafka, version: int) -> None:
     try:
         check_answer(kafka.ask(request, version))
     except Closed:
-        assert kafka.line != "3.9", "3.9 serves message sets"
+        assert kafka.line != "3.9", (
+            "Kafka 3.9 supports Produce v0 to v2, but the broker closed the connection"
+        )
 
 
 @case(*APIS, versions="flexible", feature="unknown tagged fields", why="KIP-482")
 def test_unknown_tagged_fields(kafka: Kafka, api: Message, version: int) -> None:
-    """A tagged field that the broker does not know, in the header and in the body, is skipped."""
+    """The broker ignores unknown tagged fields in the request header and body."""
     request = well_formed(kafka, api)
     request.unknown_tags = {TAG: b"unknown"}
     connection = kafka.connection(about=request)
@@ -76,7 +78,7 @@ def test_unknown_tagged_fields(kafka: Kafka, api: Message, version: int) -> None
 
 @case(*APIS, versions="latest", feature="bytes behind the body", why="RequestContext.parseRequest")
 def test_bytes_behind_the_body(kafka: Kafka, api: Message, version: int) -> None:
-    """Bytes behind the body, within the frame, are ignored."""
+    """The broker ignores trailing bytes after the request body within the same frame."""
     request = well_formed(kafka, api)
     connection = kafka.connection(about=request)
     connection.send(request, version, trailing=b"\xff\x00behind")
@@ -85,12 +87,12 @@ def test_bytes_behind_the_body(kafka: Kafka, api: Message, version: int) -> None
 
 @case(*APIS, versions="latest", feature="client id", why="RequestHeader.json: ClientId is nullable")
 def test_no_client_id(kafka: Kafka, api: Message, version: int) -> None:
-    """A null client id is as good as any."""
+    """The broker accepts a null client ID."""
     check_answer(kafka.ask(well_formed(kafka, api), version, client_id=None))
 
 
 @case(*APIS, versions="latest", feature="correlation id", why="RequestHeader.json; ResponseHeader.json")
 def test_a_negative_correlation_id(kafka: Kafka, api: Message, version: int) -> None:
-    """The correlation id is echoed whatever it is, also a negative one."""
+    """The response echoes the correlation ID, even if it is negative."""
     request = well_formed(kafka, api)
     check_answer(kafka.connection(about=request).ask(request, version, correlation_id=-(2**31)))

@@ -1,7 +1,7 @@
-"""Requests that ask for nothing, or for all: empty arrays, and null where the schema allows it.
+"""Requests with empty arrays, and with null arrays where the schema allows them.
 
-Kafka never answers two of them: AddPartitionsToTxn from v4 without transactions, and (3.9) OffsetFetch v8 and v9 without
-groups. They are left out here, because no client sends them and no answer can be called right.
+Two such requests are omitted, because Kafka never responds to them and no client sends them: AddPartitionsToTxn v4+
+with no transactions and, in 3.9, OffsetFetch v8 and v9 with no groups.
 """
 
 from __future__ import annotations
@@ -30,27 +30,27 @@ WITH_ARRAYS = tuple(
 
 
 def emptied(kafka: Kafka, api: Message, **changed: Any) -> Any:
-    """The well-formed request with every array of its top level empty, but for what is given."""
+    """Return the well-formed request with all top-level arrays empty, and then apply `changed`."""
     values = BUILDERS[api_name(api)](scene(kafka))
     empty = {name: [] if isinstance(value, list) else value for name, value in values.items()}
     return make(api, {**empty, **changed})
 
 
-@case(*WITH_ARRAYS, feature="empty arrays", why="the message definitions")
+@case(*WITH_ARRAYS, feature="empty arrays", why="Kafka's JSON message definitions")
 def test_nothing_is_asked(kafka: Kafka, api: Message, version: int) -> None:
-    """A request without entries is answered in the schema of its version."""
+    """A request whose top-level arrays are empty gets a response that matches the schema of its version."""
     check_answer(kafka.ask(emptied(kafka, api), version))
 
 
-@case(OffsetFetchRequest, versions="1-7", feature="empty arrays", why="the message definitions")
+@case(OffsetFetchRequest, versions="1-7", feature="empty arrays", why="Kafka's JSON message definitions")
 def test_no_offsets_are_asked(kafka: Kafka, version: int) -> None:
-    """An OffsetFetch of one group without topics is answered in the schema of its version."""
+    """An OffsetFetch with an empty topic list gets a response that matches the schema of its version."""
     check_answer(kafka.ask(emptied(kafka, OffsetFetchRequest), version))
 
 
 @case(MetadataRequest, versions="1+", feature="null arrays", why="KIP-4; MetadataRequest.json")
 def test_metadata_of_all(kafka: Kafka) -> None:
-    """Null topics are all topics; an empty array is none."""
+    """A null topic list returns all topics, and an empty list returns none."""
     topic = scene(kafka).topic
     everything = kafka.ask(emptied(kafka, MetadataRequest, topics=None))
     assert topic.name in {row.name for row in everything.topics}
@@ -59,7 +59,7 @@ def test_metadata_of_all(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, feature="null arrays", why="KIP-113; DescribeLogDirsRequest.json")
 def test_log_dirs_of_all(kafka: Kafka) -> None:
-    """Null topics are all topics that the broker holds."""
+    """A null topic list returns all topics that have a replica on the broker."""
     answer = kafka.ask(
         emptied(kafka, DescribeLogDirsRequest, topics=None), to=kafka.leader(scene(kafka).topic)
     )
@@ -71,17 +71,17 @@ def test_log_dirs_of_all(kafka: Kafka) -> None:
     DescribeUserScramCredentialsRequest,
     ListPartitionReassignmentsRequest,
     feature="null arrays",
-    why="KIP-48, KIP-554, KIP-455; the message definitions",
+    why="KIP-48, KIP-554, KIP-455; Kafka's JSON message definitions",
 )
 def test_all_are_asked(kafka: Kafka, api: Message, version: int) -> None:
-    """Null in place of a list of what to describe means all, and is answered in the schema of its version."""
+    """A request with a null list, which selects everything, gets a response that matches the schema of its version."""
     nulls = {field.name: None for field in api.fields if isinstance(field.type, Array)}
     check_answer(kafka.ask(emptied(kafka, api, **nulls), version))
 
 
 @case(ElectLeadersRequest, feature="null arrays", why="KIP-460; ReplicationControlManager.electLeaders")
 def test_election_of_all(kafka: Kafka, version: int) -> None:
-    """Null partitions mean those that need an election: where the preferred replicas lead, none is reported."""
+    """ElectLeaders with null topic_partitions, which selects all partitions, succeeds."""
     answer = kafka.ask(emptied(kafka, ElectLeadersRequest, topic_partitions=None), version)
     check_answer(answer)
     assert answer.error_code == 0
@@ -89,6 +89,6 @@ def test_election_of_all(kafka: Kafka, version: int) -> None:
 
 @case(OffsetFetchRequest, versions="2-7", feature="null arrays", why="KIP-88; OffsetFetchRequest.json")
 def test_offsets_of_all_topics(kafka: Kafka) -> None:
-    """Null topics mean all that the group committed; of an unknown group that is nothing, and no error."""
+    """A null topic list selects all committed offsets, so an unknown group returns no topics and no error."""
     answer = kafka.ask(emptied(kafka, OffsetFetchRequest, group_id=kafka.group(), topics=None))
     assert (answer.error_code, answer.topics) == (0, [])

@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs and AlterConfigs of topics: operations, refusals, and that all or nothing of a resource holds."""
+"""IncrementalAlterConfigs and AlterConfigs for topics: operations, validation and per-resource atomicity."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def shown(kafka: Kafka, topic: Topic, key: str = RETENTION) -> tuple[str | None,
 
 
 def unchanged(kafka: Kafka, topic: Topic) -> None:
-    """What was refused is not there, seen once a later change is."""
+    """Assert that a rejected change was not applied, by waiting until a later change is visible."""
     assert alter(kafka, TOPIC, topic.name, ("segment.ms", SET, "12345")).error_code == 0
     wait_value(kafka, TOPIC, topic.name, "segment.ms", "12345")
     assert shown(kafka, topic) == (WEEK_MS, DEFAULT)
@@ -53,7 +53,7 @@ def unchanged(kafka: Kafka, topic: Topic) -> None:
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO, line="4.x")
 def test_several_at_once(kafka: Kafka) -> None:
-    """Several clients change different settings of a topic at once, and all changes stay. (3.9 loses some.)"""
+    """Concurrent changes to different configs of one topic are all applied. Kafka 3.9 loses some of them."""
     topic = kafka.topic()
     wanted = {
         "retention.ms": "7200000",
@@ -72,7 +72,7 @@ def test_several_at_once(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_set(kafka: Kafka) -> None:
-    """SET gives the topic a value of its own."""
+    """SET overrides a config for the topic."""
     topic = kafka.topic()
     row = alter(kafka, TOPIC, topic.name, (RETENTION, SET, "99"))
     assert (row.error_code, row.resource_type, row.resource_name) == (0, TOPIC, topic.name)
@@ -82,7 +82,7 @@ def test_set(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="KIP-339", also=ALSO)
 def test_others_stay(kafka: Kafka) -> None:
-    """What a request does not name stays as it is."""
+    """Configs that the request does not name keep their values."""
     topic = kafka.topic(retention_ms=77)
     assert alter(kafka, TOPIC, topic.name, ("segment.ms", SET, "99")).error_code == 0
     wait_value(kafka, TOPIC, topic.name, "segment.ms", "99")
@@ -92,7 +92,7 @@ def test_others_stay(kafka: Kafka) -> None:
 @pytest.mark.parametrize("value", [None, "5"])
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_delete(kafka: Kafka, value: str | None) -> None:
-    """DELETE brings the default back, whatever value stands beside it."""
+    """DELETE restores the default and ignores the value in the request."""
     topic = kafka.topic(retention_ms=77)
     assert alter(kafka, TOPIC, topic.name, (RETENTION, DELETE, value)).error_code == 0
     eventually(lambda: shown(kafka, topic) == (WEEK_MS, DEFAULT))
@@ -101,7 +101,7 @@ def test_delete(kafka: Kafka, value: str | None) -> None:
 @pytest.mark.parametrize("key", [RETENTION, "no.such.config"])
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY)
 def test_delete_what_is_not_set(kafka: Kafka, key: str) -> None:
-    """DELETE of what is not set, even of an unknown name, is no error."""
+    """DELETE succeeds for a config that is not set, even if its name is unknown."""
     assert alter(kafka, TOPIC, kafka.topic().name, (key, DELETE, None)).error_code == 0
 
 
@@ -120,7 +120,7 @@ def test_delete_what_is_not_set(kafka: Kafka, key: str) -> None:
 )
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_lists(kafka: Kafka, before: str | None, operation: int, value: str, after: str) -> None:
-    """APPEND adds to a list (starting from the default) what is not in it yet, SUBTRACT takes away what is."""
+    """APPEND adds missing items to a list config and SUBTRACT removes items. An unset list starts from its default."""
     topic = kafka.topic(**({} if before is None else {"cleanup_policy": before}))
     assert alter(kafka, TOPIC, topic.name, (POLICY, operation, value)).error_code == 0
     eventually(lambda: shown(kafka, topic, POLICY) == (after, TOPIC_CONFIG))
@@ -129,7 +129,7 @@ def test_lists(kafka: Kafka, before: str | None, operation: int, value: str, aft
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT], ids=["append", "subtract"])
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY)
 def test_list_operation_on_another_type(kafka: Kafka, operation: int) -> None:
-    """APPEND to and SUBTRACT from what is no list answer INVALID_CONFIG."""
+    """APPEND and SUBTRACT return INVALID_CONFIG for a config that is not a list."""
     row = alter(kafka, TOPIC, kafka.topic().name, (RETENTION, operation, "1"))
     assert row.error_code == ErrorCode.INVALID_CONFIG
     assert row.error_message
@@ -137,7 +137,7 @@ def test_list_operation_on_another_type(kafka: Kafka, operation: int) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ConfigDef.ValidList")
 def test_append_what_the_list_does_not_take(kafka: Kafka) -> None:
-    """The list that comes of it is validated: INVALID_CONFIG."""
+    """APPEND returns INVALID_CONFIG if the resulting list is invalid."""
     row = alter(kafka, TOPIC, kafka.topic().name, (POLICY, APPEND, "forget"))
     assert row.error_code == ErrorCode.INVALID_CONFIG
 
@@ -145,7 +145,7 @@ def test_append_what_the_list_does_not_take(kafka: Kafka) -> None:
 @pytest.mark.parametrize("operation", [SET, APPEND, SUBTRACT], ids=["set", "append", "subtract"])
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ConfigAdminManager.preprocess")
 def test_null_value(kafka: Kafka, operation: int) -> None:
-    """A null value, but for DELETE, answers INVALID_REQUEST."""
+    """SET, APPEND and SUBTRACT return INVALID_REQUEST for a null value."""
     row = alter(kafka, TOPIC, kafka.topic().name, (POLICY, operation, None))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -159,12 +159,12 @@ def test_null_value(kafka: Kafka, operation: int) -> None:
     differs="unknown-config-operation",
 )
 def test_unknown_operation(kafka: Kafka, operation: int) -> None:
-    """An operation that is not known answers an error: UNKNOWN_SERVER_ERROR in Kafka."""
+    """An unknown operation returns INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR."""
     row = alter(kafka, TOPIC, kafka.topic().name, (RETENTION, operation, "1"))
     assert row.error_code in (ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INVALID_REQUEST)
 
 
-# --- what is refused
+# --- validation
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_unknown_operation(kafka: Kafka, operation: int) -> None:
 )
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="LogConfig.validate", also=ALSO)
 def test_invalid(kafka: Kafka, key: str, value: str) -> None:
-    """An unknown name and a value out of range answer INVALID_CONFIG."""
+    """An unknown config name or an invalid value returns INVALID_CONFIG with an error message."""
     row = alter(kafka, TOPIC, kafka.topic().name, (key, SET, value))
     assert row.error_code == ErrorCode.INVALID_CONFIG
     assert row.error_message
@@ -193,7 +193,7 @@ def test_invalid(kafka: Kafka, key: str, value: str) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_all_or_nothing(kafka: Kafka) -> None:
-    """One bad change of a resource, and none of its changes holds."""
+    """If one change to a resource is invalid, the broker applies none of that resource's changes."""
     topic = kafka.topic()
     row = alter(kafka, TOPIC, topic.name, (RETENTION, SET, "99"), ("segment.bytes", SET, "x"))
     assert row.error_code == ErrorCode.INVALID_CONFIG
@@ -203,7 +203,7 @@ def test_all_or_nothing(kafka: Kafka) -> None:
 @pytest.mark.parametrize("second", [SET, DELETE], ids=["set", "delete"])
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ConfigAdminManager.preprocess", also=ALSO)
 def test_key_twice(kafka: Kafka, second: int) -> None:
-    """A key twice in a resource answers INVALID_REQUEST, and nothing is changed."""
+    """A duplicate config name within a resource returns INVALID_REQUEST and changes nothing."""
     topic = kafka.topic()
     row = alter(kafka, TOPIC, topic.name, (RETENTION, SET, "1"), (RETENTION, second, "2"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
@@ -212,7 +212,7 @@ def test_key_twice(kafka: Kafka, second: int) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY)
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     name = kafka.name("topic")
     row = alter(kafka, TOPIC, name, (RETENTION, SET, "1"))
     assert (row.error_code, row.resource_name) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, name)
@@ -220,20 +220,20 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ControllerConfigurationValidator")
 def test_empty_topic(kafka: Kafka) -> None:
-    """There are no settings for all topics: an empty name answers INVALID_REQUEST."""
+    """An empty topic name returns INVALID_REQUEST, because topics have no default resource."""
     assert alter(kafka, TOPIC, "", (RETENTION, SET, "1")).error_code == ErrorCode.INVALID_REQUEST
 
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ControllerConfigurationValidator")
 def test_illegal_topic(kafka: Kafka) -> None:
-    """A name that no topic can have answers INVALID_TOPIC_EXCEPTION; with ZooKeeper it is only unknown."""
+    """An invalid topic name returns INVALID_TOPIC_EXCEPTION, or UNKNOWN_TOPIC_OR_PARTITION in ZooKeeper mode."""
     code = alter(kafka, TOPIC, "a b", (RETENTION, SET, "1")).error_code
     assert code in kafka.either(v3=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, v4=ErrorCode.INVALID_TOPIC_EXCEPTION)
 
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY)
 def test_no_changes(kafka: Kafka) -> None:
-    """A topic with no changes answers no error, and one that is not there still UNKNOWN_TOPIC_OR_PARTITION."""
+    """An empty list of changes succeeds for an existing topic and returns UNKNOWN_TOPIC_OR_PARTITION for an unknown one."""
     assert alter(kafka, TOPIC, kafka.topic().name).error_code == 0
     assert alter(kafka, TOPIC, kafka.name("topic")).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
@@ -241,14 +241,14 @@ def test_no_changes(kafka: Kafka) -> None:
 @pytest.mark.parametrize("kind", [0, 1, 3, 64, -1])
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="ConfigAdminManager.preprocess")
 def test_unknown_kind(kafka: Kafka, kind: int) -> None:
-    """A kind of resource that is not known answers INVALID_REQUEST, and the kind as it was asked."""
+    """An unknown resource type returns INVALID_REQUEST, and the response echoes the type."""
     row = alter(kafka, kind, "x", ("a", SET, "1"))
     assert (row.error_code, row.resource_type) == (ErrorCode.INVALID_REQUEST, kind)
 
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="KIP-339", also=ALSO)
 def test_validate_only(kafka: Kafka) -> None:
-    """With validate_only a good change answers no error, a bad one its error, and nothing is changed."""
+    """With validate_only, a valid change succeeds, an invalid one returns its error, and neither is applied."""
     topic = kafka.topic()
     assert alter(kafka, TOPIC, topic.name, (RETENTION, SET, "99"), validate_only=True).error_code == 0
     row = alter(kafka, TOPIC, topic.name, (RETENTION, SET, "x"), validate_only=True)
@@ -273,7 +273,7 @@ def change_many(kafka: Kafka, *topics: str) -> list[Any]:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad resource does not hinder the good ones."""
+    """An error for one resource does not affect the other resources in the request."""
     topic, unknown = kafka.topic(), kafka.name("topic")
     rows = {row.resource_name: row.error_code for row in change_many(kafka, unknown, topic.name)}
     assert rows == {unknown: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic.name: 0}
@@ -282,7 +282,7 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why="ConfigAdminManager.preprocess", also=ALSO)
 def test_resource_twice(kafka: Kafka) -> None:
-    """A resource twice in a request answers INVALID_REQUEST for each, and nothing is changed."""
+    """A duplicate resource returns INVALID_REQUEST for each occurrence and changes nothing."""
     topic = kafka.topic()
     assert [row.error_code for row in change_many(kafka, topic.name, topic.name)] == [42, 42]
     unchanged(kafka, topic)
@@ -290,7 +290,7 @@ def test_resource_twice(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, AlterConfigsRequest, feature=FEATURE, why=WHY)
 def test_none(kafka: Kafka, api: Any) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no resources gets a response with no resources."""
     assert list(kafka.ask(api(resources=[])).responses) == []
 
 
@@ -299,7 +299,7 @@ def test_none(kafka: Kafka, api: Any) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="KIP-133", also=ALSO)
 def test_replace(kafka: Kafka) -> None:
-    """AlterConfigs sets what it names, and all else goes back to its default."""
+    """AlterConfigs sets the configs in the request and resets all others to their defaults."""
     topic = kafka.topic(segment_ms=77)
     row = replace(kafka, TOPIC, topic.name, (RETENTION, "99"))
     assert (row.error_code, row.resource_type, row.resource_name) == (0, TOPIC, topic.name)
@@ -309,7 +309,7 @@ def test_replace(kafka: Kafka) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="KIP-133", also=ALSO)
 def test_replace_by_nothing(kafka: Kafka) -> None:
-    """AlterConfigs without settings removes all of the topic's own."""
+    """AlterConfigs with an empty config list removes the topic's overrides."""
     topic = kafka.topic(retention_ms=77)
     assert replace(kafka, TOPIC, topic.name).error_code == 0
     eventually(lambda: shown(kafka, topic) == (WEEK_MS, DEFAULT))
@@ -317,7 +317,7 @@ def test_replace_by_nothing(kafka: Kafka) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="ConfigAdminManager.preprocess", also=ALSO)
 def test_replace_with_null(kafka: Kafka) -> None:
-    """A null value answers INVALID_REQUEST, and nothing is changed."""
+    """A null value returns INVALID_REQUEST and changes nothing."""
     topic = kafka.topic()
     assert replace(kafka, TOPIC, topic.name, (RETENTION, None)).error_code == ErrorCode.INVALID_REQUEST
     unchanged(kafka, topic)
@@ -325,7 +325,7 @@ def test_replace_with_null(kafka: Kafka) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="ConfigAdminManager.preprocess", also=ALSO)
 def test_replace_key_twice(kafka: Kafka) -> None:
-    """A key twice answers INVALID_REQUEST, and nothing is changed."""
+    """A duplicate config name returns INVALID_REQUEST and changes nothing."""
     topic = kafka.topic()
     row = replace(kafka, TOPIC, topic.name, (RETENTION, "1"), (RETENTION, "2"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
@@ -335,7 +335,7 @@ def test_replace_key_twice(kafka: Kafka) -> None:
 @pytest.mark.parametrize(("key", "value"), [("no.such", "1"), (RETENTION, "x"), (RETENTION, "-2")])
 @case(AlterConfigsRequest, feature="replace configs", why="LogConfig.validate", also=ALSO)
 def test_replace_by_invalid(kafka: Kafka, key: str, value: str) -> None:
-    """An unknown name and a value out of range answer INVALID_CONFIG, and what was set stays."""
+    """An unknown config name or an invalid value returns INVALID_CONFIG and keeps the existing overrides."""
     topic = kafka.topic(retention_ms=77)
     assert replace(kafka, TOPIC, topic.name, (key, value)).error_code == ErrorCode.INVALID_CONFIG
     assert shown(kafka, topic) == ("77", TOPIC_CONFIG)
@@ -343,7 +343,7 @@ def test_replace_by_invalid(kafka: Kafka, key: str, value: str) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="KIP-133", also=ALSO)
 def test_replace_validate_only(kafka: Kafka) -> None:
-    """With validate_only nothing is changed."""
+    """With validate_only, AlterConfigs succeeds and changes nothing."""
     topic = kafka.topic()
     assert replace(kafka, TOPIC, topic.name, (RETENTION, "99"), validate_only=True).error_code == 0
     unchanged(kafka, topic)
@@ -351,7 +351,7 @@ def test_replace_validate_only(kafka: Kafka) -> None:
 
 @case(AlterConfigsRequest, feature="replace configs", why="KIP-133")
 def test_replace_of_unknown_topic(kafka: Kafka) -> None:
-    """A topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     row = replace(kafka, TOPIC, kafka.name("topic"), (RETENTION, "1"))
     assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
@@ -359,13 +359,13 @@ def test_replace_of_unknown_topic(kafka: Kafka) -> None:
 @pytest.mark.parametrize("kind", [0, 3, BROKER_LOGGER, 99])
 @case(AlterConfigsRequest, versions="latest", feature="replace configs", why="ConfigAdminManager.preprocess")
 def test_replace_of_unknown_kind(kafka: Kafka, kind: int) -> None:
-    """A kind that is not known answers INVALID_REQUEST; so do loggers, which only change one by one."""
+    """AlterConfigs returns INVALID_REQUEST for an unknown resource type and for BROKER_LOGGER, which is incremental only."""
     assert replace(kafka, kind, str(min(kafka.nodes)), ("a", "1")).error_code == ErrorCode.INVALID_REQUEST
 
 
 @case(AlterConfigsRequest, feature="replace configs", why="DynamicBrokerConfig.validate")
 def test_replace_read_only(kafka: Kafka) -> None:
-    """A setting that cannot change while the broker runs answers INVALID_REQUEST."""
+    """Altering a read-only broker config returns INVALID_REQUEST."""
     row = replace(kafka, BROKER, str(min(kafka.nodes)), ("broker.id", "5"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -378,7 +378,7 @@ def test_replace_read_only(kafka: Kafka) -> None:
     differs="alter-configs-twice",
 )
 def test_replace_resource_twice(kafka: Kafka) -> None:
-    """A topic twice in a request changes nothing; Kafka never answers, where INVALID_REQUEST for each would be right."""
+    """A duplicate resource changes nothing. The broker returns INVALID_REQUEST for each or, like Kafka, never responds."""
     topic = kafka.topic()
     config = alter_configs.AlterableConfig(name=RETENTION, value="99")
     resource = alter_configs.AlterConfigsResource(

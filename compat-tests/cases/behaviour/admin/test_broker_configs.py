@@ -1,6 +1,6 @@
-"""Settings of brokers, loggers, groups and client metrics: how they change, and who may be told.
+"""Dynamic configs of brokers, loggers, groups and client metrics subscriptions.
 
-What is global is put back: a case changes a setting that nothing depends on, each its own, since they run in parallel.
+Cases run in parallel, so each changes a different global config that no other case depends on, and restores it.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def node(kafka: Kafka) -> str:
 
 @contextmanager
 def changed(kafka: Kafka, kind: int, name: str, key: str, value: str) -> Iterator[Any]:
-    """The row of the answer to SET; DELETE afterwards."""
+    """SET the config, yield the response entry, and DELETE the config on exit."""
     row = alter(kafka, kind, name, (key, SET, value))
     try:
         yield row
@@ -63,7 +63,7 @@ def sources(kafka: Kafka, key: str) -> list[tuple[str, int]]:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_one_broker(kafka: Kafka, version: int) -> None:
-    """A setting of one broker holds at once, over the default, and goes with DELETE."""
+    """A per-broker config overrides the default without a restart, and DELETE removes the override."""
     key = ("log.index.interval.bytes", "log.segment.delete.delay.ms")[version]
     before = sources(kafka, key)
     with changed(kafka, BROKER, node(kafka), key, "4999") as row:
@@ -74,7 +74,7 @@ def test_one_broker(kafka: Kafka, version: int) -> None:
 
 @case(IncrementalAlterConfigsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_all_brokers(kafka: Kafka, version: int) -> None:
-    """An empty name sets it for all brokers: DYNAMIC_DEFAULT_BROKER_CONFIG, shown of the default and of each broker."""
+    """An empty broker name sets the cluster-wide default, which is described with source DYNAMIC_DEFAULT_BROKER_CONFIG."""
     key = ("log.cleaner.delete.retention.ms", "log.cleaner.max.compaction.lag.ms")[version]
     before = sources(kafka, key)
     with changed(kafka, BROKER, "", key, "86400001") as row:
@@ -87,7 +87,7 @@ def test_all_brokers(kafka: Kafka, version: int) -> None:
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_one_over_all(kafka: Kafka) -> None:
-    """A broker's own value stands over that of all brokers."""
+    """A per-broker config takes precedence over the cluster-wide default."""
     key = "background.threads"
     before = sources(kafka, key)
     with changed(kafka, BROKER, "", key, "11"), changed(kafka, BROKER, node(kafka), key, "12"):
@@ -98,7 +98,7 @@ def test_one_over_all(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_topics_follow(kafka: Kafka) -> None:
-    """A topic has the broker's dynamic value as its default, under its own name for it."""
+    """A topic inherits a dynamic broker config as the default of the corresponding topic config."""
     key, topic = "log.message.timestamp.before.max.ms", kafka.topic()
     with changed(kafka, BROKER, node(kafka), key, "9223372036854775806") as row:
         assert row.error_code == 0
@@ -115,7 +115,7 @@ def test_topics_follow(kafka: Kafka) -> None:
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_validate_only(kafka: Kafka) -> None:
-    """With validate_only nothing is changed."""
+    """With validate_only, a change to a broker config succeeds but is not applied."""
     row = alter(kafka, BROKER, node(kafka), ("num.network.threads", SET, "4"), validate_only=True)
     assert row.error_code == 0
     assert sources(kafka, "num.network.threads")[0][1] > DYNAMIC_DEFAULT_BROKER
@@ -127,7 +127,7 @@ def test_validate_only(kafka: Kafka) -> None:
 @pytest.mark.parametrize("scope", ["one", "all"])
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
 def test_read_only(kafka: Kafka, key: str, scope: str) -> None:
-    """A setting that is read at the start alone answers INVALID_REQUEST."""
+    """Altering a read-only broker config returns INVALID_REQUEST with an error message."""
     row = alter(kafka, BROKER, node(kafka) if scope == "one" else "", (key, SET, "5"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
     assert row.error_message
@@ -135,7 +135,7 @@ def test_read_only(kafka: Kafka, key: str, scope: str) -> None:
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
 def test_one_broker_alone(kafka: Kafka) -> None:
-    """Listeners are the business of each broker: for all brokers they answer INVALID_REQUEST."""
+    """Setting `listeners` as a cluster-wide default returns INVALID_REQUEST, because it is a per-broker config."""
     row = alter(kafka, BROKER, "", ("listeners", SET, "PLAINTEXT://127.0.0.1:1"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -143,7 +143,7 @@ def test_one_broker_alone(kafka: Kafka) -> None:
 @pytest.mark.parametrize("value", ["x", "-1", "", "1.5"])
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="DynamicBrokerConfig.validate")
 def test_invalid_value(kafka: Kafka, value: str) -> None:
-    """A value that the setting does not take answers INVALID_REQUEST: for a topic it would be INVALID_CONFIG."""
+    """An invalid value for a broker config returns INVALID_REQUEST, not INVALID_CONFIG as for a topic."""
     row = alter(kafka, BROKER, node(kafka), ("log.cleaner.threads", SET, value))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -151,14 +151,14 @@ def test_invalid_value(kafka: Kafka, value: str) -> None:
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT], ids=["append", "subtract"])
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why="ConfigurationControlManager")
 def test_list_operation_on_a_number(kafka: Kafka, operation: int) -> None:
-    """APPEND to and SUBTRACT from what is no list answer INVALID_CONFIG."""
+    """APPEND and SUBTRACT return INVALID_CONFIG for a broker config that is not a list."""
     row = alter(kafka, BROKER, node(kafka), ("log.cleaner.threads", operation, "1"))
     assert row.error_code == ErrorCode.INVALID_CONFIG
 
 
 @case(IncrementalAlterConfigsRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_unknown_setting(kafka: Kafka) -> None:
-    """A setting that the broker does not know is kept for plug-ins, and not shown: it could be a secret."""
+    """The broker stores an unknown config for use by plugins, and describes it as sensitive with a null value."""
     key = kafka.name("my.plugin")
     with changed(kafka, BROKER, node(kafka), key, "7") as row:
         assert row.error_code == 0
@@ -175,7 +175,7 @@ def test_unknown_setting(kafka: Kafka) -> None:
     why="ConfigAdminManager.validateResourceNameIsCurrentNodeId",
 )
 def test_another_broker(kafka: Kafka, api: Any, name: str) -> None:
-    """A broker's settings change at the broker itself: INVALID_REQUEST."""
+    """A broker resource whose name is not the receiving broker's ID returns INVALID_REQUEST."""
     connection = kafka.connection(to=min(kafka.nodes))
     row = {"resource_type": BROKER, "resource_name": name, "configs": []}
     (answer,) = connection.ask(make(api, {"resources": [row]})).responses
@@ -185,10 +185,10 @@ def test_another_broker(kafka: Kafka, api: Any, name: str) -> None:
 # --- loggers
 
 
-# Needs Log4j.
+# The reference broker needs Log4j for this case.
 @case(IncrementalAlterConfigsRequest, feature="broker loggers", why="KIP-412", also=ALSO, line="4.x")
 def test_logger_level(kafka: Kafka) -> None:
-    """A level that is there already can be set again."""
+    """Setting the root logger to its current level succeeds."""
     level = entry(kafka, BROKER_LOGGER, node(kafka), "root").value
     assert alter(kafka, BROKER_LOGGER, node(kafka), ("root", SET, level)).error_code == 0
 
@@ -212,14 +212,14 @@ def test_logger_level(kafka: Kafka) -> None:
     line="4.x",  # needs Log4j
 )
 def test_logger_refused(kafka: Kafka, logger: str, operation: int, value: str | None, code: int) -> None:
-    """A level or logger that is not known answers INVALID_CONFIG; the root's level cannot be taken away."""
+    """An unknown level or logger returns INVALID_CONFIG. Deleting the root logger's level returns INVALID_REQUEST."""
     assert alter(kafka, BROKER_LOGGER, node(kafka), (logger, operation, value)).error_code == code
 
 
 @pytest.mark.parametrize("operation", [APPEND, SUBTRACT], ids=["append", "subtract"])
 @case(IncrementalAlterConfigsRequest, versions="latest", feature="broker loggers", why="RuntimeLoggerManager")
 def test_logger_is_no_list(kafka: Kafka, operation: int) -> None:
-    """APPEND and SUBTRACT are not for loggers: INVALID_REQUEST."""
+    """APPEND and SUBTRACT return INVALID_REQUEST for a logger."""
     row = alter(kafka, BROKER_LOGGER, node(kafka), ("root", operation, "INFO"))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -231,7 +231,7 @@ def test_logger_is_no_list(kafka: Kafka, operation: int) -> None:
     IncrementalAlterConfigsRequest, feature="group configs", why="KIP-848; GroupConfig", also=ALSO, line="4.x"
 )
 def test_group(kafka: Kafka) -> None:
-    """A group need not exist to have settings, over those of the broker; DELETE takes them away."""
+    """A group config overrides the broker's default even if the group does not exist, and DELETE removes the override."""
     group = kafka.name("group")
     default = entry(kafka, GROUP_CONFIG, group, SESSION)
     assert alter(kafka, GROUP_CONFIG, group, (SESSION, SET, "46000")).error_code == 0
@@ -243,7 +243,7 @@ def test_group(kafka: Kafka) -> None:
 
 @case(AlterConfigsRequest, feature="group configs", why="KIP-848; GroupConfig", also=ALSO, line="4.x")
 def test_replace_group(kafka: Kafka) -> None:
-    """AlterConfigs of a group replaces all that is set on it."""
+    """AlterConfigs replaces all of a group's config overrides."""
     group = kafka.name("group")
     assert replace(kafka, GROUP_CONFIG, group, (SESSION, "46000")).error_code == 0
     eventually(lambda: entry(kafka, GROUP_CONFIG, group, SESSION).value == "46000")
@@ -270,7 +270,7 @@ def test_replace_group(kafka: Kafka) -> None:
     line="4.x",
 )
 def test_group_refused(kafka: Kafka, key: str, value: str) -> None:
-    """An unknown name, and a value outside the broker's bounds, answer INVALID_CONFIG."""
+    """An unknown group config, or a value that is malformed or outside the broker's limits, returns INVALID_CONFIG."""
     row = alter(kafka, GROUP_CONFIG, kafka.name("group"), (key, SET, value))
     assert row.error_code == ErrorCode.INVALID_CONFIG
 
@@ -283,7 +283,7 @@ def test_group_refused(kafka: Kafka, key: str, value: str) -> None:
     line="4.x",
 )
 def test_group_without_name(kafka: Kafka) -> None:
-    """There are no settings for all groups: an empty name answers INVALID_REQUEST."""
+    """An empty group name returns INVALID_REQUEST, because groups have no default resource."""
     assert alter(kafka, GROUP_CONFIG, "", (SESSION, SET, "46000")).error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -297,7 +297,7 @@ def test_group_without_name(kafka: Kafka) -> None:
     also=(*ALSO, ListConfigResourcesRequest),
 )
 def test_client_metrics(kafka: Kafka) -> None:
-    """A subscription is there once something is set on it."""
+    """Setting a config on a new client metrics subscription creates the subscription."""
     name = kafka.name("metrics")
     with changed(kafka, CLIENT_METRICS, name, "interval.ms", "1000") as row:
         assert row.error_code == 0
@@ -324,5 +324,5 @@ def test_client_metrics(kafka: Kafka) -> None:
     also=(*ALSO, ListConfigResourcesRequest),
 )
 def test_client_metrics_refused(kafka: Kafka, key: str, value: str, code: int) -> None:
-    """An unknown name and a wrong interval answer INVALID_REQUEST, a wrong pattern INVALID_CONFIG."""
+    """An unknown config or an out-of-range interval.ms returns INVALID_REQUEST. An invalid match returns INVALID_CONFIG."""
     assert alter(kafka, CLIENT_METRICS, kafka.name("metrics"), (key, SET, value)).error_code == code

@@ -1,4 +1,4 @@
-"""DescribeClientQuotas and AlterClientQuotas: entities, filters, refusals. Quotas are of fresh names, or validated alone."""
+"""DescribeClientQuotas and AlterClientQuotas. Each case uses unique entity names or validate_only."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Component = tuple[str, int, str | None]
 
 
 def change(entity: Entity, *ops: tuple[str, float | None]) -> dict[str, Any]:
-    """An entry of a request; a value of None removes."""
+    """Build a request entry. A value of None removes the quota."""
     return {
         "entity": [{"entity_type": kind, "entity_name": name} for kind, name in entity],
         "ops": [{"key": key, "value": value or 0.0, "remove": value is None} for key, value in ops],
@@ -35,7 +35,7 @@ def alter(kafka: Kafka, *changes: dict[str, Any], validate_only: bool = False) -
 
 
 def tried(kafka: Kafka, entity: Entity, *ops: tuple[str, float | None]) -> int:
-    """The code that a change would get."""
+    """Return the error code of the change with validate_only."""
     (row,) = alter(kafka, change(entity, *ops), validate_only=True)
     return int(row.error_code)
 
@@ -46,7 +46,7 @@ def ask(kafka: Kafka, *components: Component, strict: bool = False) -> Any:
 
 
 def found(kafka: Kafka, *components: Component, strict: bool = False) -> dict[Any, dict[str, float]]:
-    """Entity, as a frozenset of pairs -> its quotas."""
+    """Return the quotas of each matching entity, keyed by a frozenset of (type, name) pairs."""
     answer = ask(kafka, *components, strict=strict)
     assert answer.error_code == 0
     return {
@@ -58,7 +58,7 @@ def found(kafka: Kafka, *components: Component, strict: bool = False) -> dict[An
 
 
 class Limited:
-    """A fresh user with quotas: of its own, for any client id that has none, and for the client id `client`."""
+    """A new user with three quota entities: the user alone, with the default client ID, and with client ID `client`."""
 
     def __init__(self, kafka: Kafka) -> None:
         self.kafka, self.name, self.client = kafka, kafka.name("user"), kafka.name("client")
@@ -89,7 +89,7 @@ class Limited:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_exact(kafka: Kafka) -> None:
-    """An exact filter of a user finds it alone and with each client id, each with its quotas."""
+    """An exact match on a user returns every entity that includes the user, each with its quotas."""
     with Limited(kafka) as user:
         assert user.found() == {
             frozenset(user.alone): {PRODUCER: 1000.0},
@@ -100,14 +100,14 @@ def test_exact(kafka: Kafka) -> None:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_strict(kafka: Kafka) -> None:
-    """A strict filter finds only entities of just the types that it names."""
+    """A strict filter returns only entities that have exactly the entity types in the filter."""
     with Limited(kafka) as user:
         assert set(found(kafka, ("user", EXACT, user.name), strict=True)) == {frozenset(user.alone)}
 
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_default(kafka: Kafka) -> None:
-    """A filter by default finds the entity whose name is null."""
+    """A default match returns the entity whose name is null."""
     with Limited(kafka) as user:
         entities = found(kafka, ("user", EXACT, user.name), ("client-id", DEFAULT, None))
         assert set(entities) == {frozenset(user.by_default)}
@@ -115,7 +115,7 @@ def test_default(kafka: Kafka) -> None:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_any(kafka: Kafka) -> None:
-    """A filter for any name finds those with that type, by name or default."""
+    """A match on any name returns the entities of that type, including the default entity."""
     with Limited(kafka) as user:
         entities = found(kafka, ("user", EXACT, user.name), ("client-id", ANY, None))
         assert set(entities) == {frozenset(user.by_default), frozenset(user.with_client)}
@@ -123,7 +123,7 @@ def test_any(kafka: Kafka) -> None:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_several_components(kafka: Kafka) -> None:
-    """All components of a filter must match."""
+    """An entity is returned only if it matches all components of the filter."""
     with Limited(kafka) as user:
         entities = found(kafka, ("user", ANY, None), ("client-id", EXACT, user.client))
         assert set(entities) == {frozenset(user.with_client)}
@@ -131,7 +131,7 @@ def test_several_components(kafka: Kafka) -> None:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_no_components(kafka: Kafka) -> None:
-    """A filter without components finds all, and if it is strict, none."""
+    """A filter without components returns all entities, or none if it is strict."""
     with Limited(kafka) as user:
         assert frozenset(user.with_client) in found(kafka)
         assert found(kafka, strict=True) == {}
@@ -139,7 +139,7 @@ def test_no_components(kafka: Kafka) -> None:
 
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY)
 def test_nothing_found(kafka: Kafka) -> None:
-    """A filter that nothing matches answers an empty list, and no error."""
+    """A filter that matches nothing returns an empty list of entries."""
     assert list(ask(kafka, ("user", EXACT, kafka.name("user"))).entries) == []
 
 
@@ -156,7 +156,7 @@ def test_nothing_found(kafka: Kafka) -> None:
 )
 @case(DescribeClientQuotasRequest, feature=FEATURE, why=WHY)
 def test_bad_filter(kafka: Kafka, components: list[Component], code: int) -> None:
-    """A filter that no entity can match is refused as a whole: there are no entries, not even an empty list."""
+    """An invalid filter returns null entries and INVALID_REQUEST, or UNSUPPORTED_VERSION for an unknown entity type."""
     answer = ask(kafka, *components)
     assert (answer.error_code, answer.entries) == (code, None)
     assert answer.error_message
@@ -169,7 +169,7 @@ def test_bad_filter(kafka: Kafka, components: list[Component], code: int) -> Non
 )
 @case(DescribeClientQuotasRequest, feature=FEATURE, why="ClientQuotasImage.describe", line="4.x")
 def test_bad_match(kafka: Kafka, component: Component) -> None:
-    """An exact match without a name, another one with one, and an unknown one answer INVALID_REQUEST."""
+    """An unknown match type, an exact match without a name, or another match type with a name returns INVALID_REQUEST."""
     assert ask(kafka, component).error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -178,7 +178,7 @@ def test_bad_match(kafka: Kafka, component: Component) -> None:
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_set_and_remove(kafka: Kafka) -> None:
-    """One request may set one quota of an entity and remove another; with the last quota the entity goes."""
+    """One request can set one quota of an entity and remove another. Removing the last quota removes the entity."""
     with Limited(kafka) as user:
         (row,) = alter(kafka, change(user.with_client, (PRODUCER, None), (CONSUMER, 5.0)))
         assert (row.error_code, row.error_message) == (0, None)
@@ -189,7 +189,7 @@ def test_set_and_remove(kafka: Kafka) -> None:
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_answer_names_the_entity(kafka: Kafka) -> None:
-    """The answer names each entity, null for a default."""
+    """The response echoes the entity, with a null name for a default."""
     entity: Entity = [("user", kafka.name("user")), ("client-id", None)]
     (row,) = alter(kafka, change(entity, (PRODUCER, 1.0)), validate_only=True)
     assert {(each.entity_type, each.entity_name) for each in row.entity} == set(entity)
@@ -197,7 +197,7 @@ def test_answer_names_the_entity(kafka: Kafka) -> None:
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_validate_only(kafka: Kafka) -> None:
-    """With validate_only nothing is changed."""
+    """With validate_only, a quota change succeeds but is not applied."""
     with Limited(kafka) as user:
         assert tried(kafka, user.alone, (PRODUCER, 5.0)) == 0
         alter(kafka, change(user.by_default, (PRODUCER, 6.0)))
@@ -211,13 +211,13 @@ def test_validate_only(kafka: Kafka) -> None:
 @pytest.mark.parametrize("kinds", [("user",), ("client-id",), ("user", "client-id")], ids=str)
 @case(AlterClientQuotasRequest, versions="latest", feature=FEATURE, why="QuotaConfig")
 def test_quotas_of_users_and_clients(kafka: Kafka, key: str, kinds: tuple[str, ...]) -> None:
-    """Users and client ids, alone or together, have byte rates, a request percentage and a mutation rate."""
+    """Users, client IDs and their combinations accept the byte rate, request percentage and mutation rate quotas."""
     assert tried(kafka, [(kind, kafka.name("x")) for kind in kinds], (key, 10.0)) == 0
 
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why="KIP-612")
 def test_quota_of_an_address(kafka: Kafka) -> None:
-    """An IP address has a rate of new connections; so has the default of all addresses."""
+    """An IP address and the default IP entity accept a connection_creation_rate quota."""
     assert tried(kafka, [("ip", "192.0.2.7")], (CONNECTIONS, 10.0)) == 0
     assert tried(kafka, [("ip", None)], (CONNECTIONS, 10.0)) == 0
 
@@ -242,7 +242,7 @@ def test_quota_of_an_address(kafka: Kafka) -> None:
 )
 @case(AlterClientQuotasRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_bad_entity_or_key(kafka: Kafka, entity: Entity, key: str) -> None:
-    """An entity that cannot be, and a quota that it cannot have, answer INVALID_REQUEST."""
+    """An invalid entity, or a quota key that does not apply to the entity, returns INVALID_REQUEST."""
     assert tried(kafka, entity, (key, 10.0)) == ErrorCode.INVALID_REQUEST
 
 
@@ -262,27 +262,27 @@ def test_bad_entity_or_key(kafka: Kafka, entity: Entity, key: str) -> None:
     AlterClientQuotasRequest, versions="latest", feature=FEATURE, why="QuotaConfig; ClientQuotaControlManager"
 )
 def test_values(kafka: Kafka, key: str, value: float, code: int) -> None:
-    """Byte rates are whole numbers of an int64; percentages and mutation rates may be fractions."""
+    """A byte rate must be a positive integer that fits an int64. Percentages and mutation rates can be fractional."""
     assert tried(kafka, [("user", kafka.name("user"))], (key, value)) == code
 
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why="ClientQuotaControlManager", line="4.x")
 def test_zero(kafka: Kafka) -> None:
-    """A quota of 0 answers INVALID_REQUEST: it would stop the client for good."""
+    """A quota of 0 returns INVALID_REQUEST, because it would block the client permanently."""
     assert tried(kafka, [("user", kafka.name("user"))], (PRODUCER, 0.0)) == ErrorCode.INVALID_REQUEST
 
 
 @pytest.mark.parametrize("key", [PRODUCER, "no_such_quota"])
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY)
 def test_remove_what_is_not_set(kafka: Kafka, key: str) -> None:
-    """Removing what is not set, or is no quota at all, is no error."""
+    """Removing a quota succeeds even if the quota is not set or its key is unknown."""
     (row,) = alter(kafka, change([("user", kafka.name("user"))], (key, None)))
     assert row.error_code == 0
 
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad entity of a request does not hinder the good ones."""
+    """An error for one entity does not affect the other entities in the request."""
     good, bad = kafka.name("user"), kafka.name("user")
     rows = alter(
         kafka,
@@ -296,7 +296,7 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why="ClientQuotaControlManager", line="4.x")
 def test_entity_twice(kafka: Kafka) -> None:
-    """An entity twice in a request answers INVALID_REQUEST, once."""
+    """A duplicate entity returns a single entry with INVALID_REQUEST."""
     user = kafka.name("user")
     rows = alter(
         kafka, *(change([("user", user)], (PRODUCER, value)) for value in (1.0, 2.0)), validate_only=True
@@ -306,5 +306,5 @@ def test_entity_twice(kafka: Kafka) -> None:
 
 @case(AlterClientQuotasRequest, feature=FEATURE, why=WHY)
 def test_none(kafka: Kafka) -> None:
-    """A request about no entity is answered about none."""
+    """A request with no entries gets a response with no entries."""
     assert list(alter(kafka)) == []

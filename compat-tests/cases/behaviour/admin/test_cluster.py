@@ -28,7 +28,7 @@ from wire.messages.unregister_controller import UnregisterControllerRequest
 from wire.messages.update_features import UpdateFeaturesRequest
 
 CLUSTER, QUORUM, FEATURES, RESOURCES = "cluster", "quorum", "features", "config resources"
-# bit n: AclOperation n; create, alter, describe, cluster action, describe configs, alter configs, idempotent write
+# Bit n is AclOperation n: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
 CLUSTER_OPERATIONS = sum(1 << n for n in (5, 7, 8, 9, 10, 11, 12))
 TOPIC_OPERATIONS = sum(1 << n for n in (3, 4, 5, 6, 7, 8, 10, 11))
 METADATA_LOG = "__cluster_metadata"
@@ -38,7 +38,7 @@ METADATA_LOG = "__cluster_metadata"
 
 @case(DescribeClusterRequest, feature=CLUSTER, why="KIP-700; KafkaApis.handleDescribeCluster")
 def test_brokers(kafka: Kafka) -> None:
-    """DescribeCluster names the brokers and the cluster as Metadata does, and a controller among them."""
+    """DescribeCluster returns the same cluster ID and brokers as Metadata, and one of those brokers as the controller."""
     answer = kafka.ask(DescribeClusterRequest())
     metadata = kafka.ask(MetadataRequest(topics=[]))
     assert answer.error_code == 0
@@ -50,13 +50,13 @@ def test_brokers(kafka: Kafka) -> None:
 
 @case(DescribeClusterRequest, feature=CLUSTER, why="KIP-430, KIP-700")
 def test_operations_not_asked_for(kafka: Kafka) -> None:
-    """Authorized operations that were not asked for are the least int32."""
+    """cluster_authorized_operations is -2147483648 unless the request asks for it."""
     assert kafka.ask(DescribeClusterRequest()).cluster_authorized_operations == NOTHING_TO_SAY
 
 
 @case(DescribeClusterRequest, feature=CLUSTER, why="KIP-430, KIP-700; AclEntry.supportedOperations")
 def test_operations(kafka: Kafka) -> None:
-    """Who may do all has a bit for each operation that a cluster knows."""
+    """For a principal with all permissions, cluster_authorized_operations contains every cluster operation."""
     answer = kafka.ask(DescribeClusterRequest(include_cluster_authorized_operations=True))
     assert answer.cluster_authorized_operations == CLUSTER_OPERATIONS
 
@@ -77,7 +77,9 @@ def test_operations(kafka: Kafka) -> None:
     why="KIP-919; AuthHelper.computeDescribeClusterResponse",
 )
 def test_endpoint_type(kafka: Kafka, kind: int, code: int) -> None:
-    """A broker is no endpoint of controllers, and other types are not known; the answer names no brokers."""
+    """A broker returns MISMATCHED_ENDPOINT_TYPE for the controller endpoint type and UNSUPPORTED_ENDPOINT_TYPE for an
+    unknown type. The response lists no brokers.
+    """
     answer = kafka.ask(DescribeClusterRequest(endpoint_type=kind))
     assert (answer.error_code, list(answer.brokers)) == (code, [])
     assert answer.error_message
@@ -85,20 +87,20 @@ def test_endpoint_type(kafka: Kafka, kind: int, code: int) -> None:
 
 @case(DescribeClusterRequest, versions="1+", feature=CLUSTER, why="KIP-919")
 def test_endpoint_type_of_the_answer(kafka: Kafka) -> None:
-    """The answer says that it comes from a broker."""
+    """A broker's response has endpoint_type 1 (broker)."""
     assert kafka.ask(DescribeClusterRequest()).endpoint_type == 1
 
 
 @case(DescribeClusterRequest, versions="2+", feature=CLUSTER, why="KIP-1073")
 def test_fenced_brokers(kafka: Kafka) -> None:
-    """With fenced brokers asked for, those that live are there as well, and not fenced."""
+    """With include_fenced_brokers, the response still lists all live brokers and marks them as not fenced."""
     answer = kafka.ask(DescribeClusterRequest(include_fenced_brokers=True))
     assert set(kafka.nodes) <= {row.broker_id for row in answer.brokers if not row.is_fenced}
 
 
 @case(MetadataRequest, versions="8-10", feature=CLUSTER, why="KIP-430")
 def test_cluster_operations_in_metadata(kafka: Kafka) -> None:
-    """Metadata gives the cluster's authorized operations if asked for, else the least int32."""
+    """Metadata returns the cluster's authorized operations if requested, and -2147483648 otherwise."""
     asked = kafka.ask(MetadataRequest(topics=[], include_cluster_authorized_operations=True))
     assert asked.cluster_authorized_operations == CLUSTER_OPERATIONS
     assert kafka.ask(MetadataRequest(topics=[])).cluster_authorized_operations == NOTHING_TO_SAY
@@ -106,7 +108,7 @@ def test_cluster_operations_in_metadata(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="8+", feature=CLUSTER, why="KIP-430; AclEntry.supportedOperations")
 def test_topic_operations_in_metadata(kafka: Kafka) -> None:
-    """Metadata gives a topic's authorized operations if asked for, else the least int32."""
+    """Metadata returns a topic's authorized operations if requested, and -2147483648 otherwise."""
     topics = [MetadataRequestTopic(name=kafka.topic().name)]
     (asked,) = kafka.ask(MetadataRequest(topics=topics, include_topic_authorized_operations=True)).topics
     (not_asked,) = kafka.ask(MetadataRequest(topics=topics)).topics
@@ -124,7 +126,7 @@ def quorum(kafka: Kafka, topic: str = METADATA_LOG, partition: int = 0) -> Any:
 
 @case(DescribeQuorumRequest, feature=QUORUM, why="KIP-595; KafkaRaftClient.handleDescribeQuorumRequest")
 def test_quorum(kafka: Kafka) -> None:
-    """The metadata log has a leader among its voters, who have read as far as the high watermark."""
+    """The metadata log has a leader that is a voter and whose log end offset is at least the high watermark."""
     answer = quorum(kafka)
     assert answer.error_code == 0
     ((row,),) = [topic.partitions for topic in answer.topics]
@@ -136,7 +138,7 @@ def test_quorum(kafka: Kafka) -> None:
 
 @case(DescribeQuorumRequest, versions="1+", feature=QUORUM, why="KIP-836")
 def test_quorum_times(kafka: Kafka) -> None:
-    """The leader has caught up with itself just now, in ms of the clock."""
+    """The leader's last_fetch_timestamp and last_caught_up_timestamp are equal and in milliseconds since the epoch."""
     ((row,),) = [topic.partitions for topic in quorum(kafka).topics]
     (leader,) = [voter for voter in row.current_voters if voter.replica_id == row.leader_id]
     assert leader.last_fetch_timestamp == leader.last_caught_up_timestamp > 1_500_000_000_000
@@ -144,7 +146,7 @@ def test_quorum_times(kafka: Kafka) -> None:
 
 @case(DescribeQuorumRequest, versions="2+", feature=QUORUM, why="KIP-853")
 def test_quorum_nodes(kafka: Kafka) -> None:
-    """The voters are given with the listeners at which they are reached."""
+    """The response lists every voter as a node with its listeners."""
     answer = quorum(kafka)
     ((row,),) = [topic.partitions for topic in answer.topics]
     nodes = {node.node_id: node for node in answer.nodes}
@@ -155,17 +157,17 @@ def test_quorum_nodes(kafka: Kafka) -> None:
 @pytest.mark.parametrize(("topic", "partition"), [("no-such-log", 0), (METADATA_LOG, 1)])
 @case(DescribeQuorumRequest, feature=QUORUM, why="DescribeQuorumRequest.getPartitionLevelErrorResponse")
 def test_quorum_of_something_else(kafka: Kafka, topic: str, partition: int) -> None:
-    """Anything but partition 0 of the metadata log answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """Any partition other than __cluster_metadata-0 returns UNKNOWN_TOPIC_OR_PARTITION."""
     answer = quorum(kafka, topic, partition)
     ((row,),) = [found.partitions for found in answer.topics]
     assert (answer.error_code, row.error_code) == (0, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
-# --- UpdateFeatures: nothing here can succeed, or it is only validated
+# --- UpdateFeatures (every update here is invalid or uses validate_only)
 
 
 def update(kafka: Kafka, *rows: tuple[str, int, int], validate_only: bool = True) -> Any:
-    """rows: (feature, level, upgrade type)."""
+    """Send UpdateFeatures with the given (feature, level, upgrade type) updates."""
     updates = [
         {"feature": name, "max_version_level": level, "upgrade_type": kind, "allow_downgrade": kind > 1}
         for name, level, kind in rows
@@ -185,7 +187,7 @@ def update(kafka: Kafka, *rows: tuple[str, int, int], validate_only: bool = True
 )  # fmt: skip
 @case(UpdateFeaturesRequest, feature=FEATURES, why="KIP-584, KIP-778; FeatureControlManager", line="4.x")
 def test_feature_refused(kafka: Kafka, row: tuple[str, int, int]) -> None:
-    """An unknown feature, an unknown level, and a downgrade that is not called one answer INVALID_UPDATE_VERSION."""
+    """An unknown feature, an unsupported level, or a downgrade requested as an upgrade returns INVALID_UPDATE_VERSION."""
     answer = update(kafka, row, validate_only=False)
     assert answer.error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert row[0] in answer.error_message
@@ -195,13 +197,13 @@ def test_feature_refused(kafka: Kafka, row: tuple[str, int, int]) -> None:
     UpdateFeaturesRequest, versions="1+", feature=FEATURES, why="KIP-778; FeatureControlManager", line="4.x"
 )
 def test_unknown_upgrade_type(kafka: Kafka) -> None:
-    """An upgrade type that is not known answers INVALID_UPDATE_VERSION."""
+    """An unknown upgrade type returns INVALID_UPDATE_VERSION."""
     assert update(kafka, ("group.version", 1, 0)).error_code == ErrorCode.INVALID_UPDATE_VERSION
 
 
 @case(UpdateFeaturesRequest, feature=FEATURES, why="FeatureControlManager.updateFeatures", line="4.x")
 def test_one_bad_feature(kafka: Kafka) -> None:
-    """One bad feature, and none of the request is changed: the error is that of the whole."""
+    """One invalid update fails the entire request with INVALID_UPDATE_VERSION and no per-feature results."""
     answer = update(kafka, ("no.such.feature", 1, 1), ("group.version", 1, 1))
     assert answer.error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert list(answer.results) == []
@@ -216,14 +218,14 @@ def test_one_bad_feature(kafka: Kafka) -> None:
     needs=(Feature("metadata.version"),),
 )
 def test_same_level(kafka: Kafka) -> None:
-    """To set a feature to the level that it has is no error."""
+    """Updating a feature to its current level succeeds."""
     level = kafka.subject.features.get("metadata.version", 0)
     assert update(kafka, ("metadata.version", level, 1)).error_code == 0
 
 
 @case(UpdateFeaturesRequest, feature=FEATURES, why="KIP-584")
 def test_no_features(kafka: Kafka) -> None:
-    """A request about no feature answers no error."""
+    """A request with no feature updates succeeds with no results."""
     answer = update(kafka)
     assert (answer.error_code, list(answer.results)) == (0, [])
 
@@ -234,7 +236,7 @@ def test_no_features(kafka: Kafka) -> None:
 @pytest.mark.parametrize("broker", [4242, -1, 2**31 - 1])
 @case(UnregisterBrokerRequest, feature=CLUSTER, why="KIP-631; ClusterControlManager.unregisterBroker")
 def test_unregister_nobody(kafka: Kafka, broker: int) -> None:
-    """A broker that is not registered answers BROKER_ID_NOT_REGISTERED."""
+    """Unregistering an unknown broker returns BROKER_ID_NOT_REGISTERED with an error message."""
     answer = kafka.ask(UnregisterBrokerRequest(broker_id=broker))
     assert answer.error_code == ErrorCode.BROKER_ID_NOT_REGISTERED
     assert answer.error_message
@@ -248,7 +250,7 @@ def test_unregister_nobody(kafka: Kafka, broker: int) -> None:
     UnregisterControllerRequest, feature=CLUSTER, why="KIP-1312; ClusterControlManager.unregisterController"
 )
 def test_unregister_no_controller(kafka: Kafka, controller: int) -> None:
-    """A controller that is not registered answers CONTROLLER_ID_NOT_REGISTERED."""
+    """Unregistering an unknown controller returns CONTROLLER_ID_NOT_REGISTERED with an error message."""
     answer = kafka.ask(UnregisterControllerRequest(controller_id=controller))
     assert answer.error_code == ErrorCode.CONTROLLER_ID_NOT_REGISTERED
     assert answer.error_message
@@ -261,7 +263,7 @@ def test_unregister_no_controller(kafka: Kafka, controller: int) -> None:
     also=(DescribeQuorumRequest,),
 )
 def test_a_controller_at_work_stays(kafka: Kafka) -> None:
-    """The active controller answers INVALID_REQUEST, and goes on."""
+    """Unregistering the active controller returns INVALID_REQUEST, and the controller stays active."""
     leader = quorum(kafka).topics[0].partitions[0].leader_id
     answer = kafka.ask(UnregisterControllerRequest(controller_id=leader))
     assert answer.error_code == ErrorCode.INVALID_REQUEST
@@ -284,7 +286,7 @@ def resources(kafka: Kafka, *kinds: int, version: int | None = None) -> set[tupl
     why="KIP-1142; KafkaApis.handleListConfigResources",
 )
 def test_topics_and_brokers(kafka: Kafka) -> None:
-    """Topics and brokers are there whether something is set on them or not."""
+    """Topics and brokers are listed even if they have no config overrides."""
     topic = kafka.topic()
     assert (TOPIC, topic.name) in resources(kafka, TOPIC)
     assert {kind for kind, _ in resources(kafka, TOPIC)} == {TOPIC}
@@ -293,7 +295,7 @@ def test_topics_and_brokers(kafka: Kafka) -> None:
 
 @case(ListConfigResourcesRequest, versions="1+", feature=RESOURCES, why="KIP-1142")
 def test_all_kinds(kafka: Kafka) -> None:
-    """No types ask for all."""
+    """An empty list of resource types returns resources of all types."""
     topic = kafka.topic()
     found = resources(kafka)
     assert (TOPIC, topic.name) in found
@@ -303,7 +305,7 @@ def test_all_kinds(kafka: Kafka) -> None:
 @pytest.mark.parametrize("kinds", [[0], [1], [3], [99], [TOPIC, 99]], ids=str)
 @case(ListConfigResourcesRequest, versions="1+", feature=RESOURCES, why="KIP-1142")
 def test_unknown_kind(kafka: Kafka, kinds: list[int]) -> None:
-    """A type that is not known answers UNSUPPORTED_VERSION, and no resources."""
+    """An unknown resource type returns UNSUPPORTED_VERSION and no resources."""
     answer = kafka.ask(ListConfigResourcesRequest(resource_types=kinds))
     assert (answer.error_code, list(answer.config_resources)) == (ErrorCode.UNSUPPORTED_VERSION, [])
 
@@ -316,7 +318,7 @@ def test_unknown_kind(kafka: Kafka, kinds: list[int]) -> None:
     also=(IncrementalAlterConfigsRequest,),
 )
 def test_groups(kafka: Kafka) -> None:
-    """A group is listed while something is set on it."""
+    """A group is listed only while it has a config override."""
     group, key = kafka.name("group"), "consumer.session.timeout.ms"
     assert (GROUP_CONFIG, group) not in resources(kafka, GROUP_CONFIG)
     alter(kafka, GROUP_CONFIG, group, (key, SET, "46000"))
@@ -332,7 +334,7 @@ def test_groups(kafka: Kafka) -> None:
     also=(IncrementalAlterConfigsRequest,),
 )
 def test_client_metrics(kafka: Kafka, version: int) -> None:
-    """A client metrics subscription is listed; version 0 lists these alone."""
+    """Client metrics subscriptions are listed. Version 0 lists no other resource type."""
     name = kafka.name("metrics")
     alter(kafka, CLIENT_METRICS, name, ("interval.ms", SET, "1000"))
     eventually(lambda: (CLIENT_METRICS, name) in resources(kafka, CLIENT_METRICS))

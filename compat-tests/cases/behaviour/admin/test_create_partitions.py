@@ -1,4 +1,4 @@
-"""CreatePartitions: more of them, and what is refused."""
+"""CreatePartitions: partition counts, manual assignments and validation."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def grow(kafka: Kafka, *topics: Any, validate_only: bool = False) -> list[Any]:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_more(kafka: Kafka) -> None:
-    """`count` is how many partitions there are afterwards; all are led, and the old records stay."""
+    """`count` is the new total number of partitions. Every partition gets a leader, and existing records are kept."""
     topic = kafka.topic()
     kafka.produce(topic, b"old")
     (row,) = grow(kafka, wanted(topic.name, 3))
@@ -44,7 +44,7 @@ def test_more(kafka: Kafka) -> None:
 @pytest.mark.parametrize("count", [2, 1, 0, -1], ids=lambda count: f"to {count}")
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_not_more(kafka: Kafka, count: int) -> None:
-    """As many partitions as there are, or less, answer INVALID_PARTITIONS."""
+    """A count that does not exceed the current number of partitions returns INVALID_PARTITIONS with an error message."""
     topic = kafka.topic(2)
     (row,) = grow(kafka, wanted(topic.name, count))
     assert row.error_code == ErrorCode.INVALID_PARTITIONS
@@ -53,7 +53,7 @@ def test_not_more(kafka: Kafka, count: int) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     name = kafka.name("topic")
     (row,) = grow(kafka, wanted(name, 3))
     assert (row.name, row.error_code) == (name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -61,13 +61,13 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_none(kafka: Kafka) -> None:
-    """A request about no topic is answered about none."""
+    """A request with no topics gets a response with no topics."""
     assert list(grow(kafka)) == []
 
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_twice_in_a_request(kafka: Kafka) -> None:
-    """A topic twice in a request answers INVALID_REQUEST once, and nothing is made."""
+    """A duplicate topic returns a single entry with INVALID_REQUEST, and no partitions are created."""
     topic = kafka.topic()
     (row,) = grow(kafka, wanted(topic.name, 2), wanted(topic.name, 3))
     assert (row.name, row.error_code) == (topic.name, ErrorCode.INVALID_REQUEST)
@@ -76,7 +76,7 @@ def test_twice_in_a_request(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad topic in a request does not hinder the good ones."""
+    """An error for one topic does not affect the other topics in the request."""
     good, bad = kafka.topic(), kafka.topic()
     rows = {row.name: row.error_code for row in grow(kafka, wanted(bad.name, 1), wanted(good.name, 2))}
     assert rows == {bad.name: ErrorCode.INVALID_PARTITIONS, good.name: 0}
@@ -84,7 +84,7 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_validate_only(kafka: Kafka) -> None:
-    """With validate_only a good request answers no error, and nothing is made."""
+    """With validate_only, a valid request succeeds but creates no partitions."""
     topic = kafka.topic()
     (row,) = grow(kafka, wanted(topic.name, 3), validate_only=True)
     assert row.error_code == 0
@@ -93,7 +93,7 @@ def test_validate_only(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_validate_only_refuses(kafka: Kafka) -> None:
-    """With validate_only a bad request answers its error."""
+    """With validate_only, a count that adds no partitions still returns INVALID_PARTITIONS."""
     topic = kafka.topic()
     assert (
         grow(kafka, wanted(topic.name, 1), validate_only=True)[0].error_code == ErrorCode.INVALID_PARTITIONS
@@ -102,7 +102,7 @@ def test_validate_only_refuses(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_assignment(kafka: Kafka) -> None:
-    """Assignments are those of the new partitions alone."""
+    """The assignments in the request apply to the new partitions only."""
     topic, node = kafka.topic(), min(kafka.nodes)
     assert grow(kafka, wanted(topic.name, 3, [[node], [node]]))[0].error_code == 0
     kafka.wait_led(topic.name, 3)
@@ -113,7 +113,9 @@ def test_assignment(kafka: Kafka) -> None:
 @pytest.mark.parametrize("count", [0, 1, 3])
 @case(CreatePartitionsRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_wrong_number_of_assignments(kafka: Kafka, count: int) -> None:
-    """More or fewer assignments than new partitions, none included, answer INVALID_REPLICA_ASSIGNMENT."""
+    """If the number of assignments (even 0) differs from the number of new partitions, INVALID_REPLICA_ASSIGNMENT
+    results.
+    """
     topic = kafka.topic()
     (row,) = grow(kafka, wanted(topic.name, 3, [[min(kafka.nodes)]] * count))
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
@@ -122,7 +124,7 @@ def test_wrong_number_of_assignments(kafka: Kafka, count: int) -> None:
 @pytest.mark.parametrize("assigned", [[], [9999], [-1], "twice"], ids=str)
 @case(CreatePartitionsRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_wrong_assignment(kafka: Kafka, assigned: list[int] | str) -> None:
-    """No broker, one that is not there, and one twice answer INVALID_REPLICA_ASSIGNMENT, and nothing is made."""
+    """An empty replica list or an unknown or duplicate broker returns INVALID_REPLICA_ASSIGNMENT and creates nothing."""
     topic = kafka.topic()
     brokers = [min(kafka.nodes)] * 2 if assigned == "twice" else list(assigned)
     (row,) = grow(kafka, wanted(topic.name, 2, [brokers]))
@@ -132,7 +134,7 @@ def test_wrong_assignment(kafka: Kafka, assigned: list[int] | str) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why="ReplicationControlManager.createPartitions")
 def test_count_before_assignments(kafka: Kafka) -> None:
-    """That there are not more partitions is found before the assignments are looked at."""
+    """The count is validated before the assignments: if both are invalid, the broker returns INVALID_PARTITIONS."""
     topic = kafka.topic()
     (row,) = grow(kafka, wanted(topic.name, 1, [[9999]]))
     assert row.error_code == ErrorCode.INVALID_PARTITIONS
@@ -140,7 +142,7 @@ def test_count_before_assignments(kafka: Kafka) -> None:
 
 @case(CreatePartitionsRequest, feature=FEATURE, why=WHY)
 def test_twice_one_after_the_other(kafka: Kafka) -> None:
-    """The same request again answers INVALID_PARTITIONS: it is not idempotent."""
+    """Repeating a successful request returns INVALID_PARTITIONS, because CreatePartitions is not idempotent."""
     topic = kafka.topic()
     assert grow(kafka, wanted(topic.name, 2))[0].error_code == 0
     assert grow(kafka, wanted(topic.name, 2))[0].error_code == ErrorCode.INVALID_PARTITIONS

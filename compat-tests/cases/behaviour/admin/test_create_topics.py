@@ -1,4 +1,4 @@
-"""CreateTopics: names, counts, assignments, settings, and what the answer tells."""
+"""CreateTopics: names, partition and replica counts, manual assignments, configs and response fields."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NO_ID = bytes(16)
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_created_topic_is_there(kafka: Kafka) -> None:
-    """A topic is made with as many partitions as were asked for, each of them led."""
+    """The broker creates the topic with the requested number of partitions, and each partition gets a leader."""
     name = kafka.name("topic")
     assert create_one(kafka, name, 3).error_code == 0
     assert len(kafka.wait_led(name, 3).id) == 16
@@ -32,13 +32,13 @@ def test_created_topic_is_there(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_existing_topic(kafka: Kafka) -> None:
-    """A topic that exists answers TOPIC_ALREADY_EXISTS."""
+    """Creating an existing topic returns TOPIC_ALREADY_EXISTS."""
     assert create_one(kafka, kafka.topic().name).error_code == ErrorCode.TOPIC_ALREADY_EXISTS
 
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_created_by_several_at_once(kafka: Kafka) -> None:
-    """Of several clients that create the same topic at once one succeeds, and the others get TOPIC_ALREADY_EXISTS."""
+    """If several clients create the same topic concurrently, one succeeds and the others get TOPIC_ALREADY_EXISTS."""
     name = kafka.name("topic")
     request = CreateTopicsRequest(topics=[new_topic(name, 3)], timeout_ms=10_000)
     clients = [kafka.connection(about=request) for _ in range(8)]
@@ -51,43 +51,47 @@ def test_created_by_several_at_once(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_existing_topic_before_bad_counts(kafka: Kafka) -> None:
-    """That a topic exists is found before its counts are looked at."""
+    """An existing topic returns TOPIC_ALREADY_EXISTS even if the partition count and replication factor are invalid."""
     assert create_one(kafka, kafka.topic().name, 0, 0).error_code == ErrorCode.TOPIC_ALREADY_EXISTS
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "with blank", "ä", "a/b", "a:b", "x" * 250], ids=repr)
-@case(CreateTopicsRequest, versions="latest", feature="create topics", why="common Topic.validate")
+@case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.validate")
 def test_invalid_name(kafka: Kafka, name: str) -> None:
-    """Names are 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_', '-', and not '.' or '..': INVALID_TOPIC_EXCEPTION."""
+    """A name returns INVALID_TOPIC_EXCEPTION if it does not match [a-zA-Z0-9._-]{1,249} or if it is '.' or '..'."""
     row = create_one(kafka, name)
     assert (row.name, row.error_code) == (name, ErrorCode.INVALID_TOPIC_EXCEPTION)
 
 
-@case(CreateTopicsRequest, versions="latest", feature="create topics", why="common Topic.validate")
+@case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.validate")
 def test_invalid_name_and_bad_counts(kafka: Kafka) -> None:
-    """4.x judges the name before the counts, 3.9 the counts before the name."""
+    """If both the name and the partition count are invalid, Kafka 4.x returns INVALID_TOPIC_EXCEPTION and 3.9 returns
+    INVALID_PARTITIONS.
+    """
     code = create_one(kafka, "a b", 0, 1).error_code
     assert code in kafka.either(v3=ErrorCode.INVALID_PARTITIONS, v4=ErrorCode.INVALID_TOPIC_EXCEPTION)
 
 
-@case(CreateTopicsRequest, versions="latest", feature="create topics", why="common Topic.MAX_NAME_LENGTH")
+@case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.MAX_NAME_LENGTH")
 def test_longest_name(kafka: Kafka) -> None:
-    """A name of 249 characters is allowed."""
+    """The broker accepts a topic name of 249 characters."""
     name = kafka.name("topic").ljust(249, "x")
     assert create_one(kafka, name).error_code == 0
 
 
-@case(CreateTopicsRequest, versions="latest", feature="create topics", why="common Topic.validate")
+@case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.validate")
 def test_all_legal_characters(kafka: Kafka) -> None:
-    """Every kind of legal character may stand in a name, at its ends too."""
+    """The broker accepts a topic name with upper case letters, dots and hyphens, even if it starts and ends with a dot."""
     name = f".-A.{kafka.name('topic')}.z-."
     assert create_one(kafka, name).error_code == 0
 
 
 @pytest.mark.parametrize(("first", "second"), [(".", "_"), ("_", ".")])
-@case(CreateTopicsRequest, versions="latest", feature="create topics", why="common Topic.hasCollision")
+@case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.hasCollision")
 def test_colliding_name(kafka: Kafka, first: str, second: str) -> None:
-    """'.' and '_' are one in names of metrics: a name that differs in these alone answers INVALID_TOPIC_EXCEPTION."""
+    """A name that differs from an existing topic's only in '.' versus '_' returns INVALID_TOPIC_EXCEPTION, because
+    their metric names would collide.
+    """
     name = kafka.name("topic")
     assert create_one(kafka, f"{name}{first}a").error_code == 0
     assert create_one(kafka, f"{name}{second}a").error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -96,34 +100,34 @@ def test_colliding_name(kafka: Kafka, first: str, second: str) -> None:
 @pytest.mark.parametrize("count", [0, -2, -(2**31)])
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_no_partitions(kafka: Kafka, count: int) -> None:
-    """Less than one partition, other than -1, answers INVALID_PARTITIONS."""
+    """A partition count below 1, other than -1, returns INVALID_PARTITIONS."""
     assert create_one(kafka, kafka.name("topic"), count).error_code == ErrorCode.INVALID_PARTITIONS
 
 
 @pytest.mark.parametrize("count", [0, -2, -(2**15)])
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_no_replicas(kafka: Kafka, count: int) -> None:
-    """Less than one replica, other than -1, answers INVALID_REPLICATION_FACTOR."""
+    """A replication factor below 1, other than -1, returns INVALID_REPLICATION_FACTOR."""
     assert create_one(kafka, kafka.name("topic"), 1, count).error_code == ErrorCode.INVALID_REPLICATION_FACTOR
 
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_no_partitions_and_no_replicas(kafka: Kafka) -> None:
-    """With both counts wrong, 4.x speaks of the replication factor, 3.9 of the partitions."""
+    """If both counts are invalid, Kafka 4.x returns INVALID_REPLICATION_FACTOR and 3.9 returns INVALID_PARTITIONS."""
     code = create_one(kafka, kafka.name("topic"), 0, 0).error_code
     assert code in kafka.either(v3=ErrorCode.INVALID_PARTITIONS, v4=ErrorCode.INVALID_REPLICATION_FACTOR)
 
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_more_replicas_than_brokers(kafka: Kafka) -> None:
-    """More replicas than there are brokers answers INVALID_REPLICATION_FACTOR."""
+    """A replication factor above the number of brokers returns INVALID_REPLICATION_FACTOR."""
     row = create_one(kafka, kafka.name("topic"), 1, len(kafka.nodes) + 1)
     assert row.error_code == ErrorCode.INVALID_REPLICATION_FACTOR
 
 
 @case(CreateTopicsRequest, feature="create topics", why="KIP-464")
 def test_default_counts(kafka: Kafka) -> None:
-    """-1 stands for the broker's num.partitions and default.replication.factor, in versions before 4 too."""
+    """A count of -1 selects the broker's num.partitions or default.replication.factor, even before version 4."""
     name = kafka.name("topic")
     assert create_one(kafka, name, -1, -1).error_code == 0
     partitions = int(kafka.subject.setting("num.partitions") or 1)
@@ -133,7 +137,7 @@ def test_default_counts(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad topic in a request does not hinder the good ones."""
+    """An error for one topic does not affect the other topics in the request."""
     good, bad = kafka.name("topic"), kafka.name("topic")
     rows = create(kafka, new_topic(bad, 0), new_topic(good))
     assert {row.name: row.error_code for row in rows} == {bad: ErrorCode.INVALID_PARTITIONS, good: 0}
@@ -141,7 +145,7 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_twice_in_a_request(kafka: Kafka) -> None:
-    """A topic named twice in a request answers INVALID_REQUEST, and is not made."""
+    """A duplicate topic returns INVALID_REQUEST and is not created. The other topics in the request are created."""
     name, other = kafka.name("topic"), kafka.name("topic")
     rows = create(kafka, new_topic(name), new_topic(name), new_topic(other))
     assert {row.name: row.error_code for row in rows} == {name: ErrorCode.INVALID_REQUEST, other: 0}
@@ -151,7 +155,7 @@ def test_twice_in_a_request(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_none(kafka: Kafka) -> None:
-    """A request about no topic is answered about none."""
+    """A request with no topics gets a response with no topics."""
     assert list(create(kafka)) == []
 
 
@@ -162,7 +166,7 @@ def test_none(kafka: Kafka) -> None:
     why="KIP-595; KafkaApis.handleCreateTopicsRequest",
 )
 def test_metadata_log(kafka: Kafka) -> None:
-    """The topic of the metadata log cannot be made."""
+    """Creating __cluster_metadata returns INVALID_REQUEST."""
     assert create_one(kafka, "__cluster_metadata").error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -171,7 +175,7 @@ def test_metadata_log(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="1+", feature="create topics", why="KIP-4")
 def test_validate_only(kafka: Kafka) -> None:
-    """With validate_only a good request answers no error, and nothing is made."""
+    """With validate_only, a valid request succeeds but does not create the topic."""
     name = kafka.name("topic")
     assert create_one(kafka, name, validate_only=True).error_code == 0
     assert create_one(kafka, name).error_code == 0
@@ -179,14 +183,14 @@ def test_validate_only(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="1+", feature="create topics", why="KIP-4")
 def test_validate_only_refuses(kafka: Kafka) -> None:
-    """With validate_only a bad request answers its error."""
+    """With validate_only, an invalid partition count still returns INVALID_PARTITIONS."""
     row = create_one(kafka, kafka.name("topic"), 0, validate_only=True)
     assert row.error_code == ErrorCode.INVALID_PARTITIONS
 
 
 @case(CreateTopicsRequest, versions="5+", feature="create topics", why="KIP-525")
 def test_validate_only_describes(kafka: Kafka) -> None:
-    """With validate_only the answer describes the topic that would be made."""
+    """With validate_only, the response has the partition count, replication factor and configs that the topic would get."""
     row = create_one(kafka, kafka.name("topic"), 3, validate_only=True)
     assert (row.num_partitions, row.replication_factor) == (3, 1)
     assert row.configs
@@ -194,17 +198,17 @@ def test_validate_only_describes(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="1+", feature="create topics", why=WHY)
 def test_validate_only_existing(kafka: Kafka) -> None:
-    """With validate_only a topic that exists answers TOPIC_ALREADY_EXISTS."""
+    """With validate_only, an existing topic returns TOPIC_ALREADY_EXISTS."""
     row = create_one(kafka, kafka.topic().name, validate_only=True)
     assert row.error_code == ErrorCode.TOPIC_ALREADY_EXISTS
 
 
-# --- the answer
+# --- response fields
 
 
 @case(CreateTopicsRequest, versions="1+", feature="create topics", why="KIP-4")
 def test_error_message(kafka: Kafka) -> None:
-    """An error comes with a message, success without one."""
+    """error_message is set on failure and null on success."""
     bad, good = (
         create(kafka, new_topic(kafka.name("topic"), 0)),
         create(kafka, new_topic(kafka.name("topic"))),
@@ -215,7 +219,7 @@ def test_error_message(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="5+", feature="create topics", why="KIP-525")
 def test_answer_has_counts(kafka: Kafka) -> None:
-    """The answer tells how many partitions and replicas the topic has, defaults filled in."""
+    """The response has the topic's partition count and replication factor, with defaults resolved."""
     row = create_one(kafka, kafka.name("topic"), 2, -1)
     replicas = int(kafka.subject.setting("default.replication.factor") or 1)
     assert (row.num_partitions, row.replication_factor, row.topic_config_error_code) == (2, replicas, 0)
@@ -223,14 +227,14 @@ def test_answer_has_counts(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="5+", feature="create topics", why="KIP-525")
 def test_refused_has_no_counts(kafka: Kafka) -> None:
-    """With an error the counts are -1."""
+    """On failure, the partition count and replication factor are -1, and the response has no configs."""
     row = create_one(kafka, kafka.name("topic"), 0)
     assert (row.num_partitions, row.replication_factor, list(row.configs or ())) == (-1, -1, [])
 
 
 @case(CreateTopicsRequest, versions="5+", feature="create topics", why="KIP-525")
 def test_answer_has_configs(kafka: Kafka) -> None:
-    """The answer has all settings of the topic; those of its own have the source TOPIC_CONFIG."""
+    """The response lists all configs of the topic, and only the overrides have source TOPIC_CONFIG."""
     row = create_one(kafka, kafka.name("topic"), configs=[("retention.ms", "12345")])
     found = {config.name: config for config in row.configs}
     assert {"cleanup.policy", "segment.bytes", "max.message.bytes"} <= found.keys()
@@ -246,7 +250,7 @@ def test_answer_has_configs(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="7+", feature="create topics", why="KIP-516")
 def test_answer_has_the_id(kafka: Kafka) -> None:
-    """The answer has the id by which Metadata knows the topic."""
+    """The response has the same topic ID that Metadata returns for the new topic."""
     name = kafka.name("topic")
     row = create_one(kafka, name)
     assert row.topic_id != NO_ID
@@ -255,7 +259,7 @@ def test_answer_has_the_id(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="7+", feature="create topics", why="KIP-516")
 def test_refused_has_no_id(kafka: Kafka) -> None:
-    """With an error there is no topic id."""
+    """On failure, the topic ID is all zeros."""
     assert create_one(kafka, kafka.name("topic"), 0).topic_id == NO_ID
 
 
@@ -264,7 +268,7 @@ def test_refused_has_no_id(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_assignment(kafka: Kafka) -> None:
-    """A manual assignment says how many partitions there are, and who holds them."""
+    """A manual assignment determines the number of partitions and their replicas."""
     node, name = min(kafka.nodes), kafka.name("topic")
     assert create_one(kafka, name, -1, -1, assigned=[[node], [node], [node]]).error_code == 0
     kafka.wait_led(name, 3)
@@ -273,7 +277,7 @@ def test_assignment(kafka: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="5+", feature="create topics", why="KIP-525")
 def test_assignment_in_the_answer(kafka: Kafka) -> None:
-    """The answer counts what was assigned."""
+    """With a manual assignment, the response has the assignment's partition count and replication factor."""
     node = min(kafka.nodes)
     row = create_one(kafka, kafka.name("topic"), -1, -1, assigned=[[node], [node]])
     assert (row.num_partitions, row.replication_factor) == (2, 1)
@@ -282,7 +286,9 @@ def test_assignment_in_the_answer(kafka: Kafka) -> None:
 @pytest.mark.parametrize("counts", [(1, -1), (-1, 1), (1, 1)], ids=str)
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_assignment_and_counts(kafka: Kafka, counts: tuple[int, int]) -> None:
-    """A manual assignment beside a count answers INVALID_REQUEST, even if they agree."""
+    """A manual assignment combined with a partition count or replication factor returns INVALID_REQUEST, even if they
+    agree.
+    """
     row = create_one(kafka, kafka.name("topic"), *counts, assigned=[[min(kafka.nodes)]])
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -290,7 +296,7 @@ def test_assignment_and_counts(kafka: Kafka, counts: tuple[int, int]) -> None:
 @pytest.mark.parametrize("indexes", [(1,), (0, 2), (-1, 0)], ids=str)
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_assignment_with_a_gap(kafka: Kafka, indexes: tuple[int, ...]) -> None:
-    """Assigned partitions count from 0 without gap: INVALID_REPLICA_ASSIGNMENT."""
+    """A manual assignment whose partitions are not consecutive from 0 returns INVALID_REPLICA_ASSIGNMENT."""
     assigned = {index: [min(kafka.nodes)] for index in indexes}
     row = create_one(kafka, kafka.name("topic"), -1, -1, assigned=assigned)
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
@@ -298,7 +304,7 @@ def test_assignment_with_a_gap(kafka: Kafka, indexes: tuple[int, ...]) -> None:
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY)
 def test_assignment_names_a_broker_twice(kafka: Kafka) -> None:
-    """A broker twice in a partition answers INVALID_REPLICA_ASSIGNMENT."""
+    """A duplicate broker in a partition's replica list returns INVALID_REPLICA_ASSIGNMENT."""
     row = create_one(kafka, kafka.name("topic"), -1, -1, assigned=[[min(kafka.nodes)] * 2])
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
@@ -309,28 +315,28 @@ def test_assignment_names_a_broker_twice(kafka: Kafka) -> None:
     versions="latest",
     feature="create topics",
     why="ReplicationControlManager.validateManualPartitionAssignment",
-    line="4.x",  # with ZooKeeper they are made, and never led
+    line="4.x",  # ZooKeeper mode creates these partitions, and they never get a leader
 )
 def test_assignment_to_nobody(kafka: Kafka, brokers: list[int]) -> None:
-    """A partition without replicas, or on a broker that is not there, answers INVALID_REPLICA_ASSIGNMENT."""
+    """An empty replica list or an unknown broker returns INVALID_REPLICA_ASSIGNMENT."""
     row = create_one(kafka, kafka.name("topic"), -1, -1, assigned=[brokers])
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why=WHY, needs=(Brokers(2),))
 def test_uneven_assignment(kafka: Kafka) -> None:
-    """Partitions with different numbers of replicas answer INVALID_REPLICA_ASSIGNMENT."""
+    """A manual assignment whose partitions have different numbers of replicas returns INVALID_REPLICA_ASSIGNMENT."""
     first, second = sorted(kafka.nodes)[:2]
     row = create_one(kafka, kafka.name("topic"), -1, -1, assigned=[[first], [first, second]])
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
 
-# --- settings
+# --- configs
 
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY, also=(DescribeConfigsRequest,))
 def test_configs_are_set(kafka: Kafka) -> None:
-    """Settings given at creation are those of the topic, with the source TOPIC_CONFIG."""
+    """DescribeConfigs returns the configs that the topic was created with, with source TOPIC_CONFIG."""
     name = kafka.name("topic")
     assert create_one(kafka, name, configs=[("cleanup.policy", "compact")]).error_code == 0
     kafka.wait_led(name, 1)
@@ -369,14 +375,14 @@ def test_configs_are_set(kafka: Kafka) -> None:
     why="LogConfig.validate; ControllerConfigurationValidator",
 )
 def test_invalid_config(kafka: Kafka, name: str, value: str | None) -> None:
-    """An unknown setting, a null value, and a value that the setting does not take answer INVALID_CONFIG."""
+    """An unknown config name, a null value or an invalid value returns INVALID_CONFIG."""
     row = create_one(kafka, kafka.name("topic"), configs=[(name, value)])
     assert row.error_code == ErrorCode.INVALID_CONFIG
 
 
 @case(CreateTopicsRequest, feature="create topics", why="LogConfig.validate")
 def test_invalid_config_in_each_version(kafka: Kafka) -> None:
-    """A setting out of its range answers INVALID_CONFIG, and the topic is not made."""
+    """An out-of-range config value returns INVALID_CONFIG, and the topic is not created."""
     name = kafka.name("topic")
     assert create_one(kafka, name, configs=[("retention.ms", "-2")]).error_code == ErrorCode.INVALID_CONFIG
     assert create_one(kafka, name).error_code == 0
@@ -389,7 +395,7 @@ def test_invalid_config_in_each_version(kafka: Kafka) -> None:
     why="ReplicationControlManager.computeConfigChanges",
 )
 def test_config_twice(kafka: Kafka) -> None:
-    """Of a setting that is named twice, the last value holds."""
+    """If a config appears twice, the last value wins."""
     row = create_one(kafka, kafka.name("topic"), configs=[("retention.ms", "1000"), ("retention.ms", "2000")])
     assert row.error_code == 0
     assert {config.name: config.value for config in row.configs}["retention.ms"] == "2000"
@@ -400,7 +406,9 @@ def test_config_twice(kafka: Kafka) -> None:
 )
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="ConfigDef.parseType")
 def test_number_forms(kafka: Kafka, given: str, shown: str) -> None:
-    """Numbers are taken with blanks around them, a plus sign and leading zeros; 4.x shows them as given, 3.9 as read."""
+    """A numeric config accepts surrounding spaces, a plus sign and leading zeros. Kafka 4.x returns the value as given,
+    and 3.9 returns it normalized.
+    """
     row = create_one(kafka, kafka.name("topic"), configs=[("retention.ms", given)])
     assert row.error_code == 0
     value = {config.name: config.value for config in row.configs}["retention.ms"]
@@ -410,5 +418,5 @@ def test_number_forms(kafka: Kafka, given: str, shown: str) -> None:
 @pytest.mark.parametrize("given", ["delete,compact", "compact, delete", "compact"], ids=repr)
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="LogConfig; ConfigDef.ValidList")
 def test_list_forms(kafka: Kafka, given: str) -> None:
-    """A list is given with commas, with or without blanks."""
+    """A list config accepts comma-separated items with or without spaces."""
     assert create_one(kafka, kafka.name("topic"), configs=[("cleanup.policy", given)]).error_code == 0

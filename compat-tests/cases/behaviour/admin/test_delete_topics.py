@@ -1,4 +1,4 @@
-"""DeleteTopics: by name, by id, and what is refused."""
+"""DeleteTopics by name and by topic ID."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NO_ID = bytes(16)
 
 
 def delete(kafka: Kafka, *names: str) -> list[Any]:
-    """By name, in the form of the version."""
+    """Delete topics by name, in any request version."""
     states = [DeleteTopicState(name=name) for name in names]
     request = DeleteTopicsRequest(topic_names=list(names), topics=states, timeout_ms=10_000)
     rows: list[Any] = kafka.ask(request).responses
@@ -23,7 +23,7 @@ def delete(kafka: Kafka, *names: str) -> list[Any]:
 
 
 def delete_states(kafka: Kafka, *states: tuple[str | None, bytes]) -> list[Any]:
-    """By name or id (v6+)."""
+    """Delete topics by name or topic ID (v6+)."""
     topics = [DeleteTopicState(name=name, topic_id=topic_id) for name, topic_id in states]
     rows: list[Any] = kafka.ask(DeleteTopicsRequest(topics=topics, timeout_ms=10_000)).responses
     return rows
@@ -35,7 +35,7 @@ def wait_gone(kafka: Kafka, topic: Topic) -> None:
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_by_name(kafka: Kafka) -> None:
-    """A topic deleted by name is gone."""
+    """A topic that is deleted by name disappears from Metadata."""
     topic = kafka.topic()
     (row,) = delete(kafka, topic.name)
     assert (row.name, row.error_code, row.error_message) == (topic.name, 0, None)
@@ -44,7 +44,7 @@ def test_by_name(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_unknown_name(kafka: Kafka) -> None:
-    """A topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION."""
     name = kafka.name("topic")
     (row,) = delete(kafka, name)
     assert (row.name, row.error_code) == (name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -52,7 +52,7 @@ def test_unknown_name(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_twice(kafka: Kafka) -> None:
-    """Deleting a topic again answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """Deleting a topic a second time returns UNKNOWN_TOPIC_OR_PARTITION."""
     topic = kafka.topic()
     delete(kafka, topic.name)
     wait_gone(kafka, topic)
@@ -61,7 +61,7 @@ def test_twice(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_several(kafka: Kafka) -> None:
-    """Each topic of a request stands for itself."""
+    """An error for one topic does not affect the other topics in the request."""
     first, second, unknown = kafka.topic(), kafka.topic(), kafka.name("topic")
     rows = {row.name: row.error_code for row in delete(kafka, first.name, unknown, second.name)}
     assert rows == {first.name: 0, unknown: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, second.name: 0}
@@ -69,19 +69,19 @@ def test_several(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_none(kafka: Kafka) -> None:
-    """A request about no topic is answered about none."""
+    """A request with no topics gets a response with no topics."""
     assert list(delete(kafka)) == []
 
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_illegal_name(kafka: Kafka) -> None:
-    """A name that no topic can have is only unknown."""
+    """An invalid topic name returns UNKNOWN_TOPIC_OR_PARTITION, not INVALID_TOPIC_EXCEPTION."""
     assert [row.error_code for row in delete(kafka, "a b")] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
 @case(DeleteTopicsRequest, feature="delete topics", why=WHY)
 def test_the_name_is_free_again(kafka: Kafka) -> None:
-    """A topic made anew under the name of a deleted one is empty and has another id."""
+    """A topic that is recreated after deletion is empty and has a new topic ID."""
     topic = kafka.topic()
     kafka.produce(topic, b"old")
     delete(kafka, topic.name)
@@ -92,9 +92,9 @@ def test_the_name_is_free_again(kafka: Kafka) -> None:
     assert again.id != topic.id or topic.id == NO_ID
 
 
-@case(DeleteTopicsRequest, feature="delete topics", why=WHY, line="4.x")  # with ZooKeeper both are deleted
+@case(DeleteTopicsRequest, feature="delete topics", why=WHY, line="4.x")  # ZooKeeper mode deletes the topic
 def test_name_twice(kafka: Kafka) -> None:
-    """A name twice in a request answers INVALID_REQUEST, and the topic stays."""
+    """A duplicate topic name returns INVALID_REQUEST, and the topic is not deleted."""
     topic = kafka.topic()
     codes = {row.error_code for row in delete(kafka, topic.name, topic.name)}
     assert codes == {ErrorCode.INVALID_REQUEST}
@@ -109,13 +109,13 @@ def test_name_twice(kafka: Kafka) -> None:
     line="4.x",
 )
 def test_message(kafka: Kafka) -> None:
-    """An error comes with a message."""
+    """A failed deletion includes an error message."""
     assert delete(kafka, kafka.name("topic"))[0].error_message
 
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY)
 def test_by_id(kafka: Kafka) -> None:
-    """A topic deleted by id is gone; the answer has its name and its id."""
+    """Deleting by topic ID removes the topic, and the response has both its name and its ID."""
     topic = kafka.topic()
     (row,) = delete_states(kafka, (None, topic.id))
     assert (row.name, row.topic_id, row.error_code) == (topic.name, topic.id, 0)
@@ -124,7 +124,7 @@ def test_by_id(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY, line="4.x")
 def test_by_name_answers_the_id(kafka: Kafka) -> None:
-    """Deleted by name, the answer has the topic's id too."""
+    """When a topic is deleted by name, the response also has its topic ID."""
     topic = kafka.topic()
     (row,) = delete_states(kafka, (topic.name, NO_ID))
     assert (row.name, row.topic_id, row.error_code) == (topic.name, topic.id, 0)
@@ -132,7 +132,7 @@ def test_by_name_answers_the_id(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY)
 def test_unknown_id(kafka: Kafka) -> None:
-    """An id that no topic has answers UNKNOWN_TOPIC_ID, and a null name."""
+    """An unknown topic ID returns UNKNOWN_TOPIC_ID with a null name."""
     topic_id = os.urandom(16)
     (row,) = delete_states(kafka, (None, topic_id))
     assert (row.name, row.topic_id, row.error_code) == (None, topic_id, ErrorCode.UNKNOWN_TOPIC_ID)
@@ -140,7 +140,7 @@ def test_unknown_id(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY)
 def test_id_of_a_deleted_topic(kafka: Kafka) -> None:
-    """The id of a topic that is gone is unknown, even when its name is in use again."""
+    """The ID of a deleted topic returns UNKNOWN_TOPIC_ID, even after a topic with the same name is created."""
     topic = kafka.topic()
     delete_states(kafka, (None, topic.id))
     wait_gone(kafka, topic)
@@ -151,14 +151,14 @@ def test_id_of_a_deleted_topic(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY, line="4.x")
 def test_neither_name_nor_id(kafka: Kafka) -> None:
-    """Neither name nor id answers INVALID_REQUEST."""
+    """An entry with neither a name nor a topic ID returns INVALID_REQUEST."""
     (row,) = delete_states(kafka, (None, NO_ID))
     assert (row.name, row.topic_id, row.error_code) == (None, NO_ID, ErrorCode.INVALID_REQUEST)
 
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY)
 def test_name_and_id(kafka: Kafka) -> None:
-    """Name and id in one row answer INVALID_REQUEST, even of the same topic, which stays."""
+    """An entry with both a name and a topic ID returns INVALID_REQUEST even if they match, and the topic is not deleted."""
     topic = kafka.topic()
     (row,) = delete_states(kafka, (topic.name, topic.id))
     assert (row.name, row.topic_id, row.error_code) == (topic.name, topic.id, ErrorCode.INVALID_REQUEST)
@@ -167,7 +167,7 @@ def test_name_and_id(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY, line="4.x")
 def test_id_twice(kafka: Kafka) -> None:
-    """An id twice in a request answers INVALID_REQUEST once, without a name, and the topic stays."""
+    """A duplicate topic ID returns a single entry with INVALID_REQUEST and a null name, and the topic is not deleted."""
     topic = kafka.topic()
     (row,) = delete_states(kafka, (None, topic.id), (None, topic.id))
     assert (row.name, row.topic_id, row.error_code) == (None, topic.id, ErrorCode.INVALID_REQUEST)
@@ -176,7 +176,7 @@ def test_id_twice(kafka: Kafka) -> None:
 
 @case(DeleteTopicsRequest, versions="6+", feature="delete topics", why=WHY, line="4.x")
 def test_name_in_one_row_and_id_in_another(kafka: Kafka) -> None:
-    """The same topic by name and by id answers INVALID_REQUEST in one row with both, and it stays."""
+    """A topic listed once by name and once by ID returns one entry with both and INVALID_REQUEST, and is not deleted."""
     topic = kafka.topic()
     (row,) = delete_states(kafka, (topic.name, NO_ID), (None, topic.id))
     assert (row.name, row.topic_id, row.error_code) == (topic.name, topic.id, ErrorCode.INVALID_REQUEST)

@@ -1,4 +1,4 @@
-"""DescribeConfigs: which settings, of what, and where their values come from."""
+"""DescribeConfigs: resource types, key selection, config sources and synonyms."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def node(kafka: Kafka) -> str:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_topic(kafka: Kafka) -> None:
-    """Null for the keys asks for all settings of a topic, set or not."""
+    """Null configuration_keys returns all configs of the topic, including those with default values."""
     row = describe(kafka, TOPIC, kafka.topic().name)
     assert row.error_code == 0
     assert not row.error_message
@@ -51,7 +51,7 @@ def test_topic(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why="KAFKA-5704, ConfigHelper.describeConfigs")
 def test_no_keys(kafka: Kafka) -> None:
-    """An empty list of keys asks for all, too."""
+    """Empty configuration_keys returns all configs of the topic, as null does."""
     assert {
         config.name for config in describe(kafka, TOPIC, kafka.topic().name, []).configs
     } >= OF_EVERY_TOPIC
@@ -59,7 +59,7 @@ def test_no_keys(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_some_keys(kafka: Kafka) -> None:
-    """Keys choose; unknown ones are left out, and one named twice comes once."""
+    """The response has only the requested keys. It omits unknown keys and lists a duplicate key once."""
     keys = ["retention.ms", "no.such", "cleanup.policy", "retention.ms"]
     row = describe(kafka, TOPIC, kafka.topic().name, keys)
     assert (row.error_code, sorted(config.name for config in row.configs)) == (
@@ -70,14 +70,14 @@ def test_some_keys(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_unknown_keys_alone(kafka: Kafka) -> None:
-    """Unknown keys alone answer nothing, and no error."""
+    """A request for only unknown keys succeeds with no configs."""
     row = describe(kafka, TOPIC, kafka.topic().name, ["no.such", "log.retention.ms"])
     assert (row.error_code, list(row.configs)) == (0, [])
 
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION, and is not made by asking."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION and is not auto-created."""
     name = kafka.name("topic")
     row = describe(kafka, TOPIC, name)
     assert (row.error_code, row.resource_type, row.resource_name, list(row.configs)) == (
@@ -89,13 +89,13 @@ def test_unknown_topic(kafka: Kafka) -> None:
 @pytest.mark.parametrize("name", ["", "a b", "..", "x" * 250], ids=["empty", "blank", "dots", "long"])
 @case(DescribeConfigsRequest, versions="latest", feature=FEATURE, why="ConfigHelper.describeConfigs")
 def test_invalid_topic(kafka: Kafka, name: str) -> None:
-    """A name that no topic can have answers INVALID_TOPIC_EXCEPTION."""
+    """An invalid topic name returns INVALID_TOPIC_EXCEPTION."""
     assert describe(kafka, TOPIC, name).error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
 def test_topic_source(kafka: Kafka) -> None:
-    """A value set on the topic has the source TOPIC_CONFIG, one by default DEFAULT_CONFIG."""
+    """A topic override has source TOPIC_CONFIG, and a default value has source DEFAULT_CONFIG."""
     topic = kafka.topic(retention_ms=1234)
     own, default = (entry(kafka, TOPIC, topic.name, key) for key in ("retention.ms", "segment.ms"))
     assert (own.value, own.config_source, own.read_only) == ("1234", TOPIC_CONFIG, False)
@@ -104,13 +104,13 @@ def test_topic_source(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
 def test_no_synonyms(kafka: Kafka) -> None:
-    """Synonyms come only if asked for."""
+    """The response has no synonyms unless the request sets include_synonyms."""
     assert list(entry(kafka, TOPIC, kafka.topic(retention_ms=5).name, "retention.ms").synonyms) == []
 
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226; ConfigHelper.configSynonyms")
 def test_topic_synonyms(kafka: Kafka) -> None:
-    """Synonyms are all places that give a value, the strongest first: the topic, then the broker under its own name."""
+    """Synonyms are listed in order of precedence: the topic override, then the corresponding broker config."""
     topic = kafka.topic(max_message_bytes=5000, file_delete_delay_ms=1)
     found = entry(kafka, TOPIC, topic.name, "max.message.bytes", synonyms=True)
     assert [(each.name, each.value, each.source) for each in found.synonyms] == [
@@ -121,7 +121,7 @@ def test_topic_synonyms(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226; ConfigHelper.configSynonyms")
 def test_synonym_of_a_default(kafka: Kafka) -> None:
-    """A value by default has the broker's setting for its synonym; one that is null there is no synonym."""
+    """A topic config without an override has the broker config as its synonym, unless that broker config is null."""
     topic = kafka.topic()
     found = entry(kafka, TOPIC, topic.name, "segment.bytes", synonyms=True)
     assert [(each.name, each.source) for each in found.synonyms] == [("log.segment.bytes", DEFAULT)]
@@ -142,13 +142,13 @@ def test_synonym_of_a_default(kafka: Kafka) -> None:
 )
 @case(DescribeConfigsRequest, versions="3+", feature=FEATURE, why="KIP-569")
 def test_types(kafka: Kafka, name: str, kind: int) -> None:
-    """Each setting has its type."""
+    """Each config is returned with its config_type."""
     assert entry(kafka, TOPIC, kafka.topic().name, name).config_type == kind
 
 
 @case(DescribeConfigsRequest, versions="3+", feature=FEATURE, why="KIP-569")
 def test_documentation(kafka: Kafka) -> None:
-    """Documentation comes if asked for, else it is null."""
+    """A config's documentation is returned with include_documentation and is null otherwise."""
     topic = kafka.topic()
     assert entry(kafka, TOPIC, topic.name, "retention.ms", documentation=True).documentation
     assert entry(kafka, TOPIC, topic.name, "retention.ms").documentation is None
@@ -159,7 +159,7 @@ def test_documentation(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_broker(kafka: Kafka) -> None:
-    """A broker describes itself, with all its settings."""
+    """A broker returns all of its own configs (more than 150), including those with default values."""
     found = {config.name: config for config in describe(kafka, BROKER, node(kafka)).configs}
     assert len(found) > 150
     assert found["log.segment.bytes"].value == "1073741824"
@@ -167,7 +167,7 @@ def test_broker(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
 def test_broker_source(kafka: Kafka) -> None:
-    """A setting that nobody gave has the source DEFAULT_CONFIG; what cannot change while it runs is read-only."""
+    """An unset broker config has source DEFAULT_CONFIG, and is read-only unless it can be altered dynamically."""
     fixed = entry(kafka, BROKER, node(kafka), "log.retention.hours")
     changeable = entry(kafka, BROKER, node(kafka), "message.max.bytes")
     assert (fixed.config_source, fixed.read_only) == (DEFAULT, True)
@@ -182,7 +182,7 @@ def test_broker_source(kafka: Kafka) -> None:
     needs=(Setting("offsets.topic.num.partitions", at_most=49),),
 )
 def test_static_broker_source(kafka: Kafka) -> None:
-    """A setting of server.properties has the source STATIC_BROKER_CONFIG, and the default behind it as a synonym."""
+    """A config from server.properties has source STATIC_BROKER_CONFIG, and its default is the last synonym."""
     found = entry(kafka, BROKER, node(kafka), "offsets.topic.num.partitions", synonyms=True)
     assert found.config_source == STATIC_BROKER
     name = "offsets.topic.num.partitions"
@@ -194,13 +194,13 @@ def test_static_broker_source(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_null_value(kafka: Kafka) -> None:
-    """A setting without a value is shown, with null."""
+    """A config without a value is listed with a null value."""
     assert entry(kafka, BROKER, node(kafka), "log.retention.ms").value is None
 
 
 @case(DescribeConfigsRequest, feature=FEATURE, why="KIP-133; ConfigHelper")
 def test_sensitive(kafka: Kafka) -> None:
-    """A password is marked and never shown, nor are its synonyms."""
+    """A password config is marked as sensitive, and its value and the values of its synonyms are null."""
     found = entry(kafka, BROKER, node(kafka), "ssl.key.password", synonyms=True)
     assert (found.is_sensitive, found.value) == (True, None)
     assert all(each.value is None for each in found.synonyms)
@@ -208,13 +208,13 @@ def test_sensitive(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="3+", feature=FEATURE, why="KIP-569")
 def test_password_type(kafka: Kafka) -> None:
-    """A password has the type PASSWORD."""
+    """A password config has config_type PASSWORD."""
     assert entry(kafka, BROKER, node(kafka), "ssl.key.password").config_type == PASSWORD
 
 
 @case(DescribeConfigsRequest, feature=FEATURE, why="ConfigHelper.resourceNameToBrokerId")
 def test_another_broker(kafka: Kafka) -> None:
-    """A broker describes no other: INVALID_REQUEST."""
+    """Describing a broker other than the one that receives the request returns INVALID_REQUEST."""
     row = describe(kafka, BROKER, "9999", to=min(kafka.nodes))
     assert (row.error_code, list(row.configs)) == (ErrorCode.INVALID_REQUEST, [])
 
@@ -222,13 +222,13 @@ def test_another_broker(kafka: Kafka) -> None:
 @pytest.mark.parametrize("name", ["x", "1.5", " ", "-"])
 @case(DescribeConfigsRequest, versions="latest", feature=FEATURE, why="ConfigHelper.resourceNameToBrokerId")
 def test_broker_that_is_no_number(kafka: Kafka, name: str) -> None:
-    """The name of a broker is a number: INVALID_REQUEST."""
+    """A broker resource name that is not an integer returns INVALID_REQUEST."""
     assert describe(kafka, BROKER, name).error_code == ErrorCode.INVALID_REQUEST
 
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-226")
 def test_all_brokers(kafka: Kafka) -> None:
-    """An empty broker name asks for what is set for all brokers, and for nothing else."""
+    """An empty broker name returns only the dynamic cluster-wide defaults."""
     row = describe(kafka, BROKER, "")
     assert row.error_code == 0
     assert {config.config_source for config in row.configs} <= {3}
@@ -240,7 +240,7 @@ def test_all_brokers(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-412", line="4.x")  # needs Log4j
 def test_loggers(kafka: Kafka) -> None:
-    """A broker's loggers have levels; the one at the root is always there."""
+    """A BROKER_LOGGER resource lists loggers with their levels and always includes the root logger."""
     row = describe(kafka, BROKER_LOGGER, node(kafka))
     levels = {config.name: config.value for config in row.configs}
     assert row.error_code == 0
@@ -250,7 +250,7 @@ def test_loggers(kafka: Kafka) -> None:
 @pytest.mark.parametrize("name", ["", "9999", "x"])
 @case(DescribeConfigsRequest, versions="latest", feature=FEATURE, why="KIP-412; ConfigHelper")
 def test_loggers_of_nobody(kafka: Kafka, name: str) -> None:
-    """Loggers are asked of the broker that has them, by its number: INVALID_REQUEST."""
+    """A BROKER_LOGGER resource whose name is not the receiving broker's ID returns INVALID_REQUEST."""
     row = describe(kafka, BROKER_LOGGER, name, to=min(kafka.nodes))
     assert row.error_code == ErrorCode.INVALID_REQUEST
 
@@ -259,14 +259,14 @@ def test_loggers_of_nobody(kafka: Kafka, name: str) -> None:
     DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-848, KIP-1043; GroupConfig", line="4.x"
 )
 def test_group(kafka: Kafka) -> None:
-    """A group that does not exist has settings, by default those of the broker."""
+    """Describing an unknown group returns the broker's defaults for the group configs."""
     found = entry(kafka, GROUP_CONFIG, kafka.name("group"), "consumer.session.timeout.ms")
     assert found.value == kafka.subject.setting("group.consumer.session.timeout.ms")
 
 
 @case(DescribeConfigsRequest, versions="1+", feature=FEATURE, why="KIP-848; ConfigHelper", line="4.x")
 def test_empty_group(kafka: Kafka) -> None:
-    """An empty group name answers INVALID_REQUEST."""
+    """An empty group name returns INVALID_REQUEST."""
     assert describe(kafka, GROUP_CONFIG, "").error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -278,7 +278,7 @@ def test_empty_group(kafka: Kafka) -> None:
     also=(ListConfigResourcesRequest,),
 )
 def test_client_metrics(kafka: Kafka) -> None:
-    """A client metrics subscription that does not exist has the defaults."""
+    """Describing an unknown client metrics subscription succeeds with the default configs or with none."""
     row = describe(kafka, CLIENT_METRICS, kafka.name("metrics"))
     assert row.error_code == 0
     assert {config.name for config in row.configs} in (set(), {"interval.ms", "match", "metrics"})
@@ -286,24 +286,24 @@ def test_client_metrics(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, versions="latest", feature=FEATURE, why="KIP-714; ConfigHelper")
 def test_empty_client_metrics(kafka: Kafka) -> None:
-    """An empty subscription name answers INVALID_REQUEST."""
+    """An empty client metrics subscription name returns INVALID_REQUEST."""
     assert describe(kafka, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST
 
 
-# --- all of them
+# --- all resource types
 
 
 @pytest.mark.parametrize("kind", [0, 1, 3, 5, 64, 127, -1])
 @case(DescribeConfigsRequest, versions="latest", feature=FEATURE, why="ConfigHelper.describeConfigs")
 def test_unknown_kind(kafka: Kafka, kind: int) -> None:
-    """A kind of resource that is not known answers INVALID_REQUEST, and the kind as it was asked."""
+    """An unknown resource type returns INVALID_REQUEST, and the response echoes the type."""
     row = describe(kafka, kind, "x")
     assert (row.error_code, row.resource_type) == (ErrorCode.INVALID_REQUEST, kind)
 
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_several(kafka: Kafka) -> None:
-    """Each resource stands for itself, one asked twice is answered twice, and the order is that of the request."""
+    """Each resource in the request gets its own result and error code, and a duplicate resource gets two results."""
     topic = kafka.topic()
     names = [topic.name, kafka.name("topic"), topic.name]
     resources = [
@@ -318,5 +318,5 @@ def test_several(kafka: Kafka) -> None:
 
 @case(DescribeConfigsRequest, feature=FEATURE, why=WHY)
 def test_none(kafka: Kafka) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no resources gets a response with no resources."""
     assert list(kafka.ask(DescribeConfigsRequest(resources=[])).results) == []

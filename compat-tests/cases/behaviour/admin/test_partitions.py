@@ -22,7 +22,7 @@ ELECT, REASSIGN, DIRS = "elect leaders", "reassignments", "log dirs"
 
 
 def elect(kafka: Kafka, topics: dict[str, list[int]] | None, kind: int = PREFERRED) -> Any:
-    """The answer; topics None: all."""
+    """Send ElectLeaders, for all partitions if `topics` is None."""
     rows = (
         None
         if topics is None
@@ -33,7 +33,7 @@ def elect(kafka: Kafka, topics: dict[str, list[int]] | None, kind: int = PREFERR
 
 
 def codes(answer: Any) -> dict[tuple[str, int], int]:
-    """(topic, partition) -> code of an election."""
+    """Return the error code of each (topic, partition) in an ElectLeaders response."""
     return {
         (row.topic, each.partition_id): each.error_code
         for row in answer.replica_election_results
@@ -43,7 +43,7 @@ def codes(answer: Any) -> dict[tuple[str, int], int]:
 
 @case(ElectLeadersRequest, feature=ELECT, why="KIP-183; ReplicationControlManager.electLeaders")
 def test_not_needed(kafka: Kafka) -> None:
-    """A partition that its preferred replica leads answers ELECTION_NOT_NEEDED."""
+    """A preferred election returns ELECTION_NOT_NEEDED if the preferred replica is already the leader."""
     topic = kafka.topic(2)
     answer = elect(kafka, {topic.name: [0, 1]})
     assert answer.error_code == 0
@@ -54,7 +54,7 @@ def test_not_needed(kafka: Kafka) -> None:
 
 @case(ElectLeadersRequest, versions="1+", feature=ELECT, why="KIP-460")
 def test_unclean_not_needed(kafka: Kafka) -> None:
-    """An unclean election of a partition that is led answers ELECTION_NOT_NEEDED."""
+    """An unclean election returns ELECTION_NOT_NEEDED if the partition has a leader."""
     topic = kafka.topic()
     answer = elect(kafka, {topic.name: [0]}, UNCLEAN)
     assert codes(answer) == {(topic.name, 0): ErrorCode.ELECTION_NOT_NEEDED}
@@ -62,7 +62,7 @@ def test_unclean_not_needed(kafka: Kafka) -> None:
 
 @case(ElectLeadersRequest, feature=ELECT, why="ReplicationControlManager.electLeader")
 def test_unknown_partitions(kafka: Kafka) -> None:
-    """A partition or a topic that is not there answers UNKNOWN_TOPIC_OR_PARTITION, the others are elected."""
+    """An unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION without affecting the other partitions."""
     topic, unknown = kafka.topic(), kafka.name("topic")
     assert codes(elect(kafka, {topic.name: [0, 7], unknown: [0]})) == {
         (topic.name, 0): ErrorCode.ELECTION_NOT_NEEDED,
@@ -74,7 +74,7 @@ def test_unknown_partitions(kafka: Kafka) -> None:
 @pytest.mark.parametrize("kind", [PREFERRED, UNCLEAN], ids=["preferred", "unclean"])
 @case(ElectLeadersRequest, versions="1+", feature=ELECT, why="KIP-183; KafkaAdminClient.electLeaders")
 def test_all_partitions(kafka: Kafka, kind: int) -> None:
-    """Null asks for all partitions; those that need no election are left out."""
+    """Null topic_partitions selects all partitions, and the response omits those that need no election."""
     topic = kafka.topic()
     answer = elect(kafka, None, kind)
     assert answer.error_code == 0
@@ -83,13 +83,13 @@ def test_all_partitions(kafka: Kafka, kind: int) -> None:
 
 @case(ElectLeadersRequest, feature=ELECT, why="ReplicationControlManager.electLeaders")
 def test_elect_nothing(kafka: Kafka) -> None:
-    """An empty list asks for nothing."""
+    """Empty topic_partitions selects no partitions."""
     assert codes(elect(kafka, {})) == {}
 
 
 @case(ElectLeadersRequest, versions="1+", feature=ELECT, why="KIP-460; ElectionType.valueOf", line="4.x")
 def test_unknown_election(kafka: Kafka) -> None:
-    """A type of election that is not known answers INVALID_REQUEST, as a whole and for each partition."""
+    """An unknown election type returns INVALID_REQUEST at the top level and for each partition."""
     topic = kafka.topic()
     answer = elect(kafka, {topic.name: [0]}, 5)
     assert answer.error_code == ErrorCode.INVALID_REQUEST
@@ -100,7 +100,7 @@ def test_unknown_election(kafka: Kafka) -> None:
 
 
 def reassign(kafka: Kafka, *partitions: tuple[str, int, list[int] | None], **options: Any) -> Any:
-    """The answer; replicas None: cancel."""
+    """Send AlterPartitionReassignments. A replica list of None cancels the reassignment."""
     rows = [
         {"name": name, "partitions": [{"partition_index": index, "replicas": replicas}]}
         for name, index, replicas in partitions
@@ -111,7 +111,7 @@ def reassign(kafka: Kafka, *partitions: tuple[str, int, list[int] | None], **opt
 
 
 def reassigned(answer: Any) -> dict[tuple[str, int], int]:
-    """(topic, partition) -> code."""
+    """Return the error code of each (topic, partition) in the response."""
     assert answer.error_code == 0
     return {
         (row.name, each.partition_index): each.error_code
@@ -122,7 +122,7 @@ def reassigned(answer: Any) -> dict[tuple[str, int], int]:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455; cancelPartitionReassignment")
 def test_cancel_nothing(kafka: Kafka) -> None:
-    """To cancel where nothing is going on answers NO_REASSIGNMENT_IN_PROGRESS."""
+    """Cancelling a reassignment that is not in progress returns NO_REASSIGNMENT_IN_PROGRESS."""
     topic = kafka.topic()
     answer = reassigned(reassign(kafka, (topic.name, 0, None)))
     assert answer == {(topic.name, 0): ErrorCode.NO_REASSIGNMENT_IN_PROGRESS}
@@ -130,7 +130,7 @@ def test_cancel_nothing(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455; changePartitionReassignment")
 def test_where_it_is(kafka: Kafka) -> None:
-    """A reassignment to where the partition is already is done at once."""
+    """Reassigning a partition to its current replicas succeeds, and the partition stays available."""
     topic = kafka.topic()
     replicas = list(topic_row(kafka, topic.name).partitions[0].replica_nodes)
     assert reassigned(reassign(kafka, (topic.name, 0, replicas))) == {(topic.name, 0): 0}
@@ -144,7 +144,7 @@ def test_where_it_is(kafka: Kafka) -> None:
     why="KIP-455; ReplicationControlManager.validateManualPartitionAssignment",
 )
 def test_invalid_assignment(kafka: Kafka, replicas: list[int] | str) -> None:
-    """No replica, one on a broker that is not there, and one twice answer INVALID_REPLICA_ASSIGNMENT."""
+    """An empty replica list or an unknown or duplicate broker returns INVALID_REPLICA_ASSIGNMENT."""
     topic = kafka.topic()
     wanted = [min(kafka.nodes)] * 2 if replicas == "twice" else list(replicas)
     answer = reassigned(reassign(kafka, (topic.name, 0, wanted)))
@@ -153,7 +153,7 @@ def test_invalid_assignment(kafka: Kafka, replicas: list[int] | str) -> None:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455")
 def test_reassign_unknown(kafka: Kafka) -> None:
-    """A topic or a partition that is not there answers UNKNOWN_TOPIC_OR_PARTITION, the others are reassigned."""
+    """Reassigning an unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION for that partition."""
     topic, unknown, node = kafka.topic(), kafka.name("topic"), min(kafka.nodes)
     answer = reassign(kafka, (unknown, 0, [node]), (topic.name, 7, [node]))
     assert reassigned(answer) == dict.fromkeys(
@@ -163,7 +163,7 @@ def test_reassign_unknown(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455", line="4.x")
 def test_cancel_unknown(kafka: Kafka) -> None:
-    """To cancel in a partition that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """Cancelling the reassignment of an unknown partition returns UNKNOWN_TOPIC_OR_PARTITION."""
     topic = kafka.topic()
     answer = reassigned(reassign(kafka, (topic.name, 7, None)))
     assert answer == {(topic.name, 7): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
@@ -171,13 +171,15 @@ def test_cancel_unknown(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455")
 def test_reassign_nothing(kafka: Kafka) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no topics gets a response with no topics."""
     assert reassigned(reassign(kafka)) == {}
 
 
 @case(AlterPartitionReassignmentsRequest, versions="1+", feature=REASSIGN, why="KIP-860")
 def test_replication_factor_stays(kafka: Kafka) -> None:
-    """Where the number of replicas may not change, the answer repeats that, and the same number is fine."""
+    """With allow_replication_factor_change=false, keeping the replication factor succeeds and the response echoes the
+    flag.
+    """
     topic = kafka.topic()
     replicas = list(topic_row(kafka, topic.name).partitions[0].replica_nodes)
     answer = reassign(kafka, (topic.name, 0, replicas), allow_replication_factor_change=False)
@@ -187,7 +189,7 @@ def test_replication_factor_stays(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, versions="1+", feature=REASSIGN, why="KIP-860", needs=(Brokers(2),))
 def test_replication_factor_may_not_change(kafka: Kafka) -> None:
-    """Another number of replicas, where it may not change, answers INVALID_REPLICATION_FACTOR."""
+    """With allow_replication_factor_change=false, changing the replication factor returns INVALID_REPLICATION_FACTOR."""
     topic = kafka.topic()
     nodes = sorted(kafka.nodes)[:2]
     answer = reassign(kafka, (topic.name, 0, nodes), allow_replication_factor_change=False)
@@ -196,7 +198,7 @@ def test_replication_factor_may_not_change(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455", needs=(Brokers(2),))
 def test_move(kafka: Kafka) -> None:
-    """A partition moves to another broker with its records."""
+    """A reassignment moves a partition and its records to another broker."""
     topic = kafka.topic()
     kafka.produce(topic, b"kept")
     here = topic_row(kafka, topic.name).partitions[0].leader_id
@@ -209,7 +211,7 @@ def test_move(kafka: Kafka) -> None:
 @pytest.mark.parametrize("which", ["all", "none", "unknown", "quiet"])
 @case(ListPartitionReassignmentsRequest, feature=REASSIGN, why="KIP-455; listPartitionReassignments")
 def test_list_quiet(kafka: Kafka, which: str) -> None:
-    """Only reassignments that are going on are listed: a quiet partition and an unknown topic are left out, no error."""
+    """Only ongoing reassignments are listed. Other partitions and unknown topics are omitted without an error."""
     topic = kafka.topic()
     names = {"all": None, "none": [], "unknown": [kafka.name("topic")], "quiet": [topic.name]}[which]
     rows = None if names is None else [{"name": name, "partition_indexes": [0]} for name in names]
@@ -233,7 +235,7 @@ def log_dirs(kafka: Kafka, topics: dict[str, list[int]] | None, *, to: int | Non
 
 
 def sizes(kafka: Kafka, topic: Topic, *indexes: int) -> dict[int, int]:
-    """Partition -> bytes, as the leader of partition 0 has it on its disks."""
+    """Return the size in bytes of each partition, as the leader of partition 0 reports it."""
     found = log_dirs(kafka, {topic.name: list(indexes)}, to=kafka.leader(topic))
     return {
         each.partition_index: each.partition_size
@@ -245,7 +247,7 @@ def sizes(kafka: Kafka, topic: Topic, *indexes: int) -> dict[int, int]:
 
 @case(DescribeLogDirsRequest, feature=DIRS, why="KIP-113; ReplicaManager.describeLogDirs")
 def test_directories(kafka: Kafka) -> None:
-    """Each directory is described, without error and by its absolute path, when nothing is asked for in it."""
+    """With an empty topic list, each log directory is returned with its absolute path, no error and no topics."""
     results = log_dirs(kafka, {})
     assert results
     for result in results:
@@ -255,7 +257,7 @@ def test_directories(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, feature=DIRS, why="KIP-113; ReplicaManager.describeLogDirs")
 def test_size(kafka: Kafka) -> None:
-    """The size of a partition is that of its log in bytes."""
+    """partition_size is the size of the partition's log in bytes."""
     topic = kafka.topic()
     assert sizes(kafka, topic, 0) == {0: 0}
     kafka.produce(topic, b"x" * 1000)
@@ -264,7 +266,7 @@ def test_size(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, feature=DIRS, why="KIP-113; ReplicaManager.describeLogDirs")
 def test_some_partitions(kafka: Kafka) -> None:
-    """Just the partitions asked for are described; unknown ones are left out."""
+    """The response has only the requested partitions and omits unknown ones."""
     topic = kafka.topic(2)
     node = kafka.leader(topic, 1)
     found = log_dirs(kafka, {topic.name: [1, 9], kafka.name("topic"): [0]}, to=node)
@@ -278,7 +280,7 @@ def test_some_partitions(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, feature=DIRS, why="KIP-113; ReplicaManager.describeLogDirs")
 def test_all_topics(kafka: Kafka) -> None:
-    """Null asks for all that is on the broker."""
+    """A null topic list returns all partitions on the broker."""
     topic = kafka.topic()
     found = log_dirs(kafka, None, to=kafka.leader(topic))
     assert topic.name in {row.name for result in found for row in result.topics}
@@ -286,7 +288,7 @@ def test_all_topics(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, feature=DIRS, why="KIP-113")
 def test_not_moving(kafka: Kafka) -> None:
-    """A partition that is where it shall be has no lag and is no future replica."""
+    """A replica that is not moving between log directories has offset_lag 0 and is not a future replica."""
     topic = kafka.topic()
     kafka.produce(topic, b"x")
     found = log_dirs(kafka, {topic.name: [0]}, to=kafka.leader(topic))
@@ -296,14 +298,14 @@ def test_not_moving(kafka: Kafka) -> None:
 
 @case(DescribeLogDirsRequest, versions="4+", feature=DIRS, why="KIP-827")
 def test_volume(kafka: Kafka) -> None:
-    """The volume's size and what is usable of it are given in bytes."""
+    """Each log directory reports the total and usable bytes of its volume."""
     for result in log_dirs(kafka, {}):
         assert 0 <= result.usable_bytes <= result.total_bytes
         assert result.total_bytes > 0
 
 
 def move(kafka: Kafka, path: str, topic: str, index: int, *, to: int | None) -> int:
-    """The code of AlterReplicaLogDirs for one partition."""
+    """Send AlterReplicaLogDirs for one partition and return its error code."""
     row = {"path": path, "topics": [{"name": topic, "partitions": [index]}]}
     (result,) = kafka.ask(make(AlterReplicaLogDirsRequest, {"dirs": [row]}), to=to).results
     assert result.topic_name == topic
@@ -319,7 +321,7 @@ def move(kafka: Kafka, path: str, topic: str, index: int, *, to: int | None) -> 
     also=(DescribeLogDirsRequest,),
 )
 def test_move_to_where_it_is(kafka: Kafka) -> None:
-    """A partition that is told to go where it is already answers no error."""
+    """Moving a replica to its current log directory succeeds."""
     topic = kafka.topic()
     node = kafka.leader(topic)
     found = log_dirs(kafka, {topic.name: [0]}, to=node)
@@ -330,7 +332,7 @@ def test_move_to_where_it_is(kafka: Kafka) -> None:
 @pytest.mark.parametrize("path", ["/no/such/directory", "relative", ""])
 @case(AlterReplicaLogDirsRequest, feature=DIRS, why="KIP-113; ReplicaManager.alterReplicaLogDirs")
 def test_move_to_nowhere(kafka: Kafka, path: str) -> None:
-    """A path that is none of the broker's directories answers LOG_DIR_NOT_FOUND, before the topic is looked for."""
+    """A path that is not a log directory of the broker returns LOG_DIR_NOT_FOUND, even for an unknown topic."""
     topic = kafka.topic()
     node = kafka.leader(topic)
     assert move(kafka, path, topic.name, 0, to=node) == ErrorCode.LOG_DIR_NOT_FOUND
@@ -344,7 +346,7 @@ def test_move_to_nowhere(kafka: Kafka, path: str) -> None:
     also=(DescribeLogDirsRequest,),
 )
 def test_move_of_unknown(kafka: Kafka) -> None:
-    """A topic or partition that is not there answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """Moving a replica of an unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION."""
     topic, node = kafka.topic(), kafka.home
     path = log_dirs(kafka, {}, to=node)[0].log_dir
     assert move(kafka, path, kafka.name("topic"), 0, to=node) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -353,5 +355,5 @@ def test_move_of_unknown(kafka: Kafka) -> None:
 
 @case(AlterReplicaLogDirsRequest, feature=DIRS, why="KIP-113")
 def test_move_nothing(kafka: Kafka) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no directories gets a response with no results."""
     assert list(kafka.ask(make(AlterReplicaLogDirsRequest, {"dirs": []})).results) == []

@@ -1,4 +1,4 @@
-"""ConsumerGroupDescribe (KIP-848), and what the older APIs say of consumer groups."""
+"""ConsumerGroupDescribe (KIP-848), and how the older group APIs treat consumer groups."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ALL_OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11
 
 @case(ConsumerGroupDescribeRequest, why=WHY, **CASE)
 def test_a_stable_group(kafka: Kafka) -> None:
-    """A group is shown with its epochs, assignor and members: what they read, what they have and are to have."""
+    """A stable group is described with its epochs, its assignor, and each member's subscription and assignments."""
     topic = kafka.topic(partitions=2)
     member = joined(kafka, topic, rack_id="r1")
     row = described(kafka, member.group)
@@ -47,14 +47,14 @@ def test_a_stable_group(kafka: Kafka) -> None:
 
 @case(ConsumerGroupDescribeRequest, versions="1+", why="KIP-1099", **CASE)
 def test_the_type_of_a_member(kafka: Kafka) -> None:
-    """From v1 on a member of the new protocol is of type 1."""
+    """From v1, a member that uses the consumer protocol has member_type 1."""
     member = joined(kafka, kafka.topic())
     assert [shown.member_type for shown in described(kafka, member.group).members] == [1]
 
 
 @case(ConsumerGroupDescribeRequest, why=WHY, **CASE)
 def test_a_group_that_reconciles(kafka: Kafka) -> None:
-    """While partitions move, what a member has is not what it is to have."""
+    """During reconciliation, a new member is listed with an empty assignment until its partitions are revoked."""
     topic = kafka.topic(partitions=2)
     first = joined(kafka, topic)
     second = Consumer(kafka, first.group, topic)
@@ -66,7 +66,7 @@ def test_a_group_that_reconciles(kafka: Kafka) -> None:
 
 @case(ConsumerGroupDescribeRequest, why=WHY, **CASE)
 def test_an_unknown_group(kafka: Kafka) -> None:
-    """A group that nobody knows is GROUP_ID_NOT_FOUND; the message names it."""
+    """An unknown group returns GROUP_ID_NOT_FOUND with an error message that names the group."""
     group = kafka.group()
     row = described(kafka, group)
     assert (row.error_code, row.group_id) == (ErrorCode.GROUP_ID_NOT_FOUND, group)
@@ -75,19 +75,19 @@ def test_an_unknown_group(kafka: Kafka) -> None:
 
 @case(ConsumerGroupDescribeRequest, why=WHY, **CASE)
 def test_a_classic_group(kafka: Kafka) -> None:
-    """A classic group is no consumer group: GROUP_ID_NOT_FOUND."""
+    """Describing a classic group returns GROUP_ID_NOT_FOUND."""
     assert described(kafka, lasting_group(kafka)).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
 @case(ConsumerGroupDescribeRequest, why="GroupCoordinatorService.consumerGroupDescribe", **CASE)
 def test_an_empty_group_id(kafka: Kafka) -> None:
-    """An empty group id is INVALID_GROUP_ID."""
+    """An empty group ID returns INVALID_GROUP_ID."""
     assert described(kafka, "").error_code == ErrorCode.INVALID_GROUP_ID
 
 
 @case(ConsumerGroupDescribeRequest, why="KIP-430", **CASE)
 def test_authorized_operations(kafka: Kafka) -> None:
-    """Authorized operations are told on request only."""
+    """authorized_operations lists the group's operations if requested, and is -2147483648 otherwise."""
     member = joined(kafka, kafka.topic())
     request = ConsumerGroupDescribeRequest(group_ids=[member.group], include_authorized_operations=True)
     assert kafka.ask(request).groups[0].authorized_operations == ALL_OPERATIONS
@@ -96,7 +96,7 @@ def test_authorized_operations(kafka: Kafka) -> None:
 
 @case(ConsumerGroupDescribeRequest, why=WHY, **CASE)
 def test_several_groups(kafka: Kafka) -> None:
-    """Several groups are described by one request, each with its own result; no groups give no rows."""
+    """Each group in the request gets its own result. A request with no groups gets a response with no groups."""
     member, unknown = joined(kafka, kafka.topic()), kafka.group()
     answer = kafka.ask(ConsumerGroupDescribeRequest(group_ids=[member.group, unknown]))
     codes = {row.group_id: row.error_code for row in answer.groups}
@@ -106,7 +106,7 @@ def test_several_groups(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, why="KIP-848; KIP-1043", **CASE)
 def test_what_describe_groups_says(kafka: Kafka, version: int) -> None:
-    """DescribeGroups does not know consumer groups: Dead, from v6 on with GROUP_ID_NOT_FOUND."""
+    """DescribeGroups reports a consumer group (KIP-848) as Dead, from v6 with GROUP_ID_NOT_FOUND."""
     member = joined(kafka, kafka.topic())
     row = classic_view(kafka, member.group)
     assert row.group_state == "Dead"
@@ -115,7 +115,7 @@ def test_what_describe_groups_says(kafka: Kafka, version: int) -> None:
 
 @case(ListGroupsRequest, versions="5+", why="KIP-848", **CASE)
 def test_consumer_groups_are_listed(kafka: Kafka) -> None:
-    """ListGroups lists consumer groups, of protocol type "consumer" and type "consumer", with their state."""
+    """ListGroups lists a consumer group with its state, protocol type "consumer" and group type "consumer"."""
     member = joined(kafka, kafka.topic())
     answer = kafka.ask(ListGroupsRequest(types_filter=["Consumer"], states_filter=["stable"]))
     (row,) = [row for row in answer.groups if row.group_id == member.group]
@@ -126,7 +126,7 @@ def test_consumer_groups_are_listed(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, why="KIP-848", **CASE)
 def test_consumer_groups_are_deleted(kafka: Kafka) -> None:
-    """A consumer group with members is NON_EMPTY_GROUP; without members it can be deleted."""
+    """DeleteGroups returns NON_EMPTY_GROUP for a consumer group with members, and deletes the group once it is empty."""
     member = joined(kafka, kafka.topic())
     request = DeleteGroupsRequest(groups_names=[member.group])
     assert kafka.ask(request).results[0].error_code == ErrorCode.NON_EMPTY_GROUP

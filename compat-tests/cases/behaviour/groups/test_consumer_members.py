@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat (KIP-848): members come, share partitions out by epochs, and go."""
+"""ConsumerGroupHeartbeat (KIP-848): joining, reconciliation, subscriptions, leaving and static membership."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ WHY = "KIP-848; GroupMetadataManager.consumerGroupHeartbeat"
 
 @case(ConsumerGroupHeartbeatRequest, why=WHY, **CASE)
 def test_the_first_member(kafka: Kafka) -> None:
-    """The first member has all partitions with its first answer, a positive epoch and the interval of heartbeats."""
+    """The first member's first response has all partitions, a positive member epoch and a heartbeat interval."""
     topic = kafka.topic(partitions=3)
-    joined(kafka, topic)  # in another group: the coordinator knows the topic
+    joined(kafka, topic)  # another group, so that the coordinator already knows the topic
     member = Consumer(kafka, kafka.group(), topic)
     answer = member.join()
     assert (answer.error_code, answer.error_message, answer.member_id) == (0, None, member.id)
@@ -43,7 +43,7 @@ def test_the_first_member(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why=WHY, **CASE)
 def test_nothing_new(kafka: Kafka) -> None:
-    """While nothing changes, a heartbeat gets the same epoch and no assignment (null: unchanged)."""
+    """If nothing has changed, a heartbeat returns the same member epoch and a null assignment."""
     member = joined(kafka, kafka.topic())
     epoch = member.epoch
     answer = member.heartbeat()
@@ -52,7 +52,7 @@ def test_nothing_new(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why=WHY, **CASE)
 def test_a_whole_heartbeat_gets_the_assignment(kafka: Kafka) -> None:
-    """A heartbeat that says all gets the assignment again, though it is unchanged."""
+    """A full heartbeat, with all fields set, returns the assignment even if it has not changed."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     answer = member.full_heartbeat()
@@ -62,7 +62,7 @@ def test_a_whole_heartbeat_gets_the_assignment(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why=WHY, **CASE)
 def test_a_topic_that_is_not_there(kafka: Kafka) -> None:
-    """A member of a topic that does not exist has an empty assignment, which is not null."""
+    """A member that subscribes only to an unknown topic gets an empty assignment, not a null one."""
     answer = Consumer(kafka, kafka.group(), subscribed_topic_names=[kafka.name("topic")]).join()
     assert answer.error_code == 0
     assert answer.assignment is not None
@@ -71,31 +71,33 @@ def test_a_topic_that_is_not_there(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: reconciliation", **CASE)
 def test_partitions_move_step_by_step(kafka: Kafka) -> None:
-    """A newcomer gets a partition only when the other member has said that it has given it back."""
+    """A new member gets a partition only after the previous owner has acknowledged its revocation."""
     topic = kafka.topic(partitions=2)
     first = joined(kafka, topic)
     before = first.epoch
     second = Consumer(kafka, first.group, topic)
     assert partitions_of(second.join().assignment) == {}
     revoking = eventually(lambda: (answer := first.heartbeat()).assignment and answer)
-    assert revoking.member_epoch == before  # still in the old epoch, to give one back
+    assert revoking.member_epoch == before  # the epoch does not advance until the partition is revoked
     (kept,) = partitions_of(revoking.assignment)[topic.id]
     assert second.full_heartbeat().error_code == 0
     assert second.owned == {}
-    first.settle(epoch=before + 1)  # says that it owns one only
+    first.settle(epoch=before + 1)  # acknowledges the revocation
     assert second.settle({topic.id: [1 - kept]}) == {topic.id: [1 - kept]}
     assert first.epoch == second.epoch == before + 1
 
 
 @case(ConsumerGroupHeartbeatRequest, why="ConsumerGroup.state", **CASE)
 def test_states_of_a_group(kafka: Kafka) -> None:
-    """A group is Reconciling while partitions move, Stable when all have what they are to have, Empty when all have left."""
+    """A group is Reconciling while partitions move, Stable once all members have their targets, and Empty after all
+    leave.
+    """
     topic = kafka.topic(partitions=2)
     first = joined(kafka, topic, group=lasting_group(kafka))
     assert described(kafka, first.group).group_state == "Stable"
     second = Consumer(kafka, first.group, topic)
     second.join()
-    # the heartbeat has the broker assign, if it waits between assignments
+    # A broker that delays assignments computes the next one only on a heartbeat.
     eventually(lambda: second.heartbeat() and described(kafka, first.group).group_state == "Reconciling")
     first.settle(epoch=second.epoch)
     second.settle({topic.id: [0 if first.owned == {topic.id: [1]} else 1]})
@@ -106,7 +108,7 @@ def test_states_of_a_group(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: the group epoch", **CASE)
 def test_a_member_changes_its_subscription(kafka: Kafka) -> None:
-    """A member that subscribes to something else gets a new epoch and the new partitions; the old ones go."""
+    """A member that changes its subscription gets a higher epoch and only the new topic's partitions."""
     old, new = kafka.topic(), kafka.topic(partitions=2)
     member = joined(kafka, old)
     before = member.epoch
@@ -117,7 +119,7 @@ def test_a_member_changes_its_subscription(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: the group epoch", **CASE)
 def test_the_same_subscription_again(kafka: Kafka) -> None:
-    """The same topics again, in another order, are no news: the epoch stays."""
+    """Resending the same subscription in a different order does not change the member epoch."""
     topics = [kafka.topic(), kafka.topic()]
     member = joined(kafka, *topics)
     before = member.epoch
@@ -127,7 +129,7 @@ def test_the_same_subscription_again(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: leaving", **CASE)
 def test_a_member_leaves(kafka: Kafka) -> None:
-    """Epoch -1 leaves: the answer has epoch -1, the member is unknown then, and the others get its partitions."""
+    """A heartbeat with epoch -1 removes the member and returns epoch -1. The other members get its partitions."""
     topic = kafka.topic(partitions=2)
     first = joined(kafka, topic)
     second = Consumer(kafka, first.group, topic)
@@ -142,7 +144,7 @@ def test_a_member_leaves(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: rejoining", **CASE)
 def test_a_member_begins_anew(kafka: Kafka) -> None:
-    """A known member that joins again with epoch 0 keeps its place and gets its assignment."""
+    """A known member that rejoins with epoch 0 stays in the group and gets its assignment again."""
     topic = kafka.topic(partitions=2)
     member = joined(kafka, topic)
     answer = member.join()
@@ -153,7 +155,7 @@ def test_a_member_begins_anew(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: uniform assignor", **CASE)
 def test_partitions_are_shared_out_evenly(kafka: Kafka) -> None:
-    """Three members of five partitions have two, two and one, and none twice."""
+    """The default assignor gives three members two, two and one of five partitions, with no overlap."""
     topic, group = kafka.topic(partitions=5), kafka.group()
     members = [Consumer(kafka, group, topic) for _ in range(3)]
     for member in members:
@@ -179,7 +181,7 @@ def test_partitions_are_shared_out_evenly(kafka: Kafka) -> None:
     **CASE | {"also": (ConsumerGroupDescribeRequest, CreatePartitionsRequest)},
 )
 def test_a_topic_grows(kafka: Kafka) -> None:
-    """Partitions that a topic gets later are assigned without any member asking."""
+    """Partitions that are added to a subscribed topic are assigned without a change of subscription."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     request = CreatePartitionsRequest(
@@ -191,7 +193,7 @@ def test_a_topic_grows(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, versions="latest", why="KIP-848: the metadata image", **CASE)
 def test_a_topic_comes_to_be(kafka: Kafka) -> None:
-    """A topic that is made after somebody subscribed to it is assigned."""
+    """A subscribed topic that is created after the member joined is assigned to the member."""
     name = kafka.name("topic")
     member = Consumer(kafka, kafka.group(), subscribed_topic_names=[name])
     member.join()
@@ -201,7 +203,7 @@ def test_a_topic_comes_to_be(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, versions="1+", why="KIP-848: SubscribedTopicRegex (RE2J)", **CASE)
 def test_a_regular_expression(kafka: Kafka) -> None:
-    """From v1 on a member may subscribe by a regular expression, which must match the whole name."""
+    """From v1, a member can subscribe with a regular expression, which must match the entire topic name."""
     prefix = kafka.name("regex")
     matching = kafka.topic(name=f"{prefix}-a")
     kafka.topic(name=f"other-{prefix}-a")
@@ -212,14 +214,14 @@ def test_a_regular_expression(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, versions="1+", why="KIP-848: INVALID_REGULAR_EXPRESSION", **CASE)
 def test_a_bad_regular_expression(kafka: Kafka) -> None:
-    """A regular expression that cannot be read is INVALID_REGULAR_EXPRESSION."""
+    """A regular expression with invalid syntax returns INVALID_REGULAR_EXPRESSION."""
     answer = Consumer(kafka, kafka.group(), subscribed_topic_regex="[").join()
     assert answer.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
 
 
 @case(ConsumerGroupHeartbeatRequest, versions="1+", why="KIP-848", **CASE)
 def test_names_and_an_expression(kafka: Kafka) -> None:
-    """A member may subscribe by names and by a regular expression at once; an empty expression is none."""
+    """A member can subscribe by name and by regular expression at the same time. An empty expression removes the latter."""
     prefix = kafka.name("regex")
     matching, named = kafka.topic(name=f"{prefix}-a"), kafka.topic()
     member = Consumer(kafka, kafka.group(), named, subscribed_topic_regex=f"{prefix}.+")
@@ -235,7 +237,7 @@ def test_names_and_an_expression(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_an_instance_that_is_in_use(kafka: Kafka) -> None:
-    """While its former self lives, a second member with the same instance id is UNRELEASED_INSTANCE_ID."""
+    """Joining with the instance ID of an active member returns UNRELEASED_INSTANCE_ID, and that member stays."""
     topic, instance = kafka.topic(), kafka.name("instance")
     member = joined(kafka, topic, instance=instance)
     answer = Consumer(kafka, member.group, topic, instance=instance).join()
@@ -245,7 +247,7 @@ def test_an_instance_that_is_in_use(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_an_instance_comes_back(kafka: Kafka) -> None:
-    """After epoch -2 an instance comes back under another member id, in the same epoch, with its partitions."""
+    """A static member that left with epoch -2 can rejoin with a new member ID and keeps its epoch and partitions."""
     topic, instance = kafka.topic(partitions=2), kafka.name("instance")
     member = joined(kafka, topic, instance=instance)
     before = member.epoch
@@ -260,7 +262,7 @@ def test_an_instance_comes_back(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_the_former_member_is_fenced(kafka: Kafka) -> None:
-    """Once its instance has come back, the former member is FENCED_INSTANCE_ID, or unknown if it hides its instance id."""
+    """A replaced static member gets FENCED_INSTANCE_ID, or UNKNOWN_MEMBER_ID if its heartbeat omits the instance ID."""
     topic, instance = kafka.topic(), kafka.name("instance")
     member = joined(kafka, topic, instance=instance)
     member.leave(LEAVE_STATIC)
@@ -272,7 +274,7 @@ def test_the_former_member_is_fenced(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_partitions_of_an_instance_that_is_away(kafka: Kafka) -> None:
-    """While an instance is away for a while, nobody else gets its partitions."""
+    """The partitions of a static member that left with epoch -2 are not reassigned to other members."""
     topic, instance = kafka.topic(partitions=2), kafka.name("instance")
     first = joined(kafka, topic)
     static = Consumer(kafka, first.group, topic, instance=instance)
@@ -286,7 +288,7 @@ def test_partitions_of_an_instance_that_is_away(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_an_instance_leaves_for_good(kafka: Kafka) -> None:
-    """A static member that leaves with epoch -1 is gone, and its instance id is free."""
+    """A static member that leaves with epoch -1 is removed, and another member can use its instance ID."""
     topic, instance = kafka.topic(), kafka.name("instance")
     member = joined(kafka, topic, instance=instance)
     assert member.leave(LEAVE).error_code == 0
@@ -295,7 +297,7 @@ def test_an_instance_leaves_for_good(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: static membership", **CASE)
 def test_an_unknown_instance(kafka: Kafka) -> None:
-    """An instance id that the group does not have is UNKNOWN_MEMBER_ID unless it joins."""
+    """An unknown instance ID returns UNKNOWN_MEMBER_ID unless the member is joining."""
     member = joined(kafka, kafka.topic())
     answer = member.heartbeat(instance_id="nobody")
     assert answer.error_code == ErrorCode.UNKNOWN_MEMBER_ID

@@ -1,4 +1,4 @@
-"""Offsets of consumer groups (KIP-848): member epochs in OffsetCommit and OffsetFetch; and the way from classic to new."""
+"""Consumer groups (KIP-848): member epochs in OffsetCommit and OffsetFetch, and migration from and to classic groups."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def code(member: Consumer, topic: Any, offset: int = 1, **changes: Any) -> int:
 
 @case(OffsetCommitRequest, versions="9+", why=COMMIT, **NEW)
 def test_commit_of_a_member(kafka: Kafka) -> None:
-    """A member commits with its id and epoch, from v9 on."""
+    """From v9, a consumer group member commits offsets with its member ID and member epoch."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, 5) == 0
@@ -49,14 +49,14 @@ def test_commit_of_a_member(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="2-8", why=COMMIT, **NEW)
 def test_old_versions_cannot_commit(kafka: Kafka) -> None:
-    """Before v9, whose clients do not know what to do with its errors, a member's commit is UNSUPPORTED_VERSION."""
+    """Before v9, a commit by a consumer group member returns UNSUPPORTED_VERSION, because those versions lack its errors."""
     topic = kafka.topic()
     assert code(joined(kafka, topic), topic) == ErrorCode.UNSUPPORTED_VERSION
 
 
 @case(OffsetCommitRequest, versions="9+", why=COMMIT, **NEW)
 def test_commit_with_an_epoch_to_come(kafka: Kafka) -> None:
-    """An epoch above the member's is STALE_MEMBER_EPOCH."""
+    """A commit with an epoch above the member's current epoch returns STALE_MEMBER_EPOCH."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, generation_id_or_member_epoch=member.epoch + 1) == ErrorCode.STALE_MEMBER_EPOCH
@@ -64,7 +64,7 @@ def test_commit_with_an_epoch_to_come(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="9+", why=COMMIT, **NEW)
 def test_commit_of_an_unknown_member(kafka: Kafka) -> None:
-    """A member that the group does not have is UNKNOWN_MEMBER_ID, also an outsider without member id and epoch."""
+    """A commit to a non-empty consumer group returns UNKNOWN_MEMBER_ID if the member ID is unknown or empty."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, member_id="stranger") == ErrorCode.UNKNOWN_MEMBER_ID
@@ -74,7 +74,7 @@ def test_commit_of_an_unknown_member(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="9+", why=COMMIT, **NEW)
 def test_commit_to_a_group_without_members(kafka: Kafka) -> None:
-    """A consumer group without members takes commits without member id and epoch: tools reset offsets so."""
+    """An empty consumer group accepts commits without a member ID and epoch, which is how admin tools reset offsets."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, 5) == 0
@@ -85,7 +85,7 @@ def test_commit_to_a_group_without_members(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="9+", why="ConsumerGroup.validateOffsetFetch", **NEW)
 def test_fetch_of_a_member(kafka: Kafka) -> None:
-    """From v9 on a member may say its id and epoch; without them anybody may read."""
+    """From v9, OffsetFetch returns a consumer group's offsets both with a valid member ID and epoch and without them."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     assert code(member, topic, 5) == 0
@@ -96,7 +96,7 @@ def test_fetch_of_a_member(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="9+", why="ConsumerGroup.validateOffsetFetch", **NEW)
 def test_fetch_with_another_epoch(kafka: Kafka) -> None:
-    """Another epoch than the member's is STALE_MEMBER_EPOCH, of the group, and nothing is told."""
+    """OffsetFetch with the wrong member epoch returns STALE_MEMBER_EPOCH for the group and no offsets."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     answer = fetched(kafka, member.group, {topic: [0]}, member_id=member.id, member_epoch=member.epoch + 1)
@@ -105,19 +105,21 @@ def test_fetch_with_another_epoch(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="9+", why="ConsumerGroup.validateOffsetFetch", **NEW)
 def test_fetch_of_an_unknown_member(kafka: Kafka) -> None:
-    """A member id that the group does not have is UNKNOWN_MEMBER_ID, of the group."""
+    """OffsetFetch with an unknown member ID returns UNKNOWN_MEMBER_ID for the group and no offsets."""
     topic = kafka.topic()
     member = joined(kafka, topic)
     answer = fetched(kafka, member.group, {topic: [0]}, member_id="stranger", member_epoch=member.epoch)
     assert answer == (ErrorCode.UNKNOWN_MEMBER_ID, [])
 
 
-# --- from the classic protocol to the new one and back
+# --- migration between the classic and consumer protocols
 
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: upgrade", **NEW)
 def test_an_empty_classic_group_is_taken_over(kafka: Kafka) -> None:
-    """A classic group without members becomes a consumer group with the first such member; its offsets stay."""
+    """An empty classic group becomes a consumer group when a member joins with the consumer protocol. Its offsets are
+    kept.
+    """
     topic, group = kafka.topic(), emptied(kafka)
     commit(kafka, group, topic, 7)
     member = Consumer(kafka, group, topic)
@@ -128,7 +130,7 @@ def test_an_empty_classic_group_is_taken_over(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", why="KIP-848: downgrade", **NEW)
 def test_an_empty_consumer_group_is_taken_over(kafka: Kafka) -> None:
-    """A consumer group without members becomes a classic one with the first classic member; its offsets stay."""
+    """An empty consumer group becomes a classic group when a classic member joins. Its offsets are kept."""
     topic = kafka.topic()
     new = joined(kafka, topic)
     assert code(new, topic, 7) == 0
@@ -140,7 +142,7 @@ def test_an_empty_consumer_group_is_taken_over(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: online upgrade; group.consumer.migration.policy", **MOVES)
 def test_a_new_member_joins_classic_ones(kafka: Kafka) -> None:
-    """A member of the new protocol turns a group of classic consumers into a consumer group; those are members of it too."""
+    """A consumer protocol member that joins a live classic group converts it to a consumer group with both members."""
     topic = kafka.topic()
     (classic,) = joined_classic(kafka, topic.name)
     new = Consumer(kafka, classic.group, topic)
@@ -151,7 +153,9 @@ def test_a_new_member_joins_classic_ones(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: online upgrade", **MOVES)
 def test_a_classic_member_in_a_consumer_group(kafka: Kafka) -> None:
-    """A classic member of a consumer group is told to rebalance, joins again, and syncs to get its assignment."""
+    """A classic member can join a consumer group with JoinGroup and SyncGroup, and the partitions are then shared with
+    it.
+    """
     topic = kafka.topic(partitions=2)
     new = joined(kafka, topic)
     classic = Member(kafka, new.group, protocols={"range": subscription(topic.name)})
@@ -164,7 +168,7 @@ def test_a_classic_member_in_a_consumer_group(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="GroupMetadataManager.validateOnlineUpgrade", **MOVES)
 def test_a_group_that_is_not_of_consumers(kafka: Kafka) -> None:
-    """A group with members of another protocol type cannot be joined by the new protocol: GROUP_ID_NOT_FOUND."""
+    """Joining a live classic group whose protocol type is not "consumer" returns GROUP_ID_NOT_FOUND."""
     topic = kafka.topic()
     (worker,) = stable(kafka, protocol_type="connect", protocols={"default": b""})
     assert Consumer(kafka, worker.group, topic).join().error_code == ErrorCode.GROUP_ID_NOT_FOUND
@@ -173,7 +177,7 @@ def test_a_group_that_is_not_of_consumers(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", why="KIP-848: classicGroupJoinToConsumerGroup", **NEW)
 def test_another_protocol_type_in_a_consumer_group(kafka: Kafka) -> None:
-    """A classic member that is no consumer is INCONSISTENT_GROUP_PROTOCOL in a consumer group."""
+    """JoinGroup to a consumer group returns INCONSISTENT_GROUP_PROTOCOL if the protocol type is not "consumer"."""
     new = joined(kafka, kafka.topic())
     worker = Member(kafka, new.group, protocol_type="connect", protocols={"default": b""})
     answer = worker.connection.ask(worker.join_request())
@@ -181,7 +185,7 @@ def test_another_protocol_type_in_a_consumer_group(kafka: Kafka) -> None:
 
 
 def joined_classic(kafka: Kafka, *topics: str) -> list[Member]:
-    """A Stable group of one classic consumer, whose assignment is an empty one in Kafka's form."""
+    """Create a Stable classic group with one consumer, whose assignment is an empty ConsumerProtocolAssignment."""
     member = Member(kafka, lasting_group(kafka), protocols={"range": subscription(*topics)})
     member.join()
     assert member.sync({member.id: b"\0\0" + bytes(4) + b"\xff\xff\xff\xff"}).error_code == 0

@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat (KIP-848): what is refused, and in which words."""
+"""ConsumerGroupHeartbeat (KIP-848): request validation and fencing."""
 
 from __future__ import annotations
 
@@ -54,7 +54,9 @@ INVALID = ErrorCode.INVALID_REQUEST
     ],
 )
 def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]) -> None:
-    """A first heartbeat without timeout, subscription or list of what it owns, or with an empty id, is INVALID_REQUEST."""
+    """A joining heartbeat returns INVALID_REQUEST unless it has a rebalance timeout, a subscription and an empty list
+    of owned partitions. So does an empty group, instance or rack ID, or an epoch below -2.
+    """
     answer = Consumer(kafka, kafka.group(), ANY).join(**wrong)
     assert answer.error_code == INVALID
     assert answer.error_message
@@ -64,14 +66,19 @@ def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]
 @case(ConsumerGroupHeartbeatRequest, why=VALIDATION, **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_a_member_id_is_needed_to_go_on(kafka: Kafka, epoch: int) -> None:
-    """After the first heartbeat, also to leave, the member id must be there: INVALID_REQUEST."""
+    """An empty member ID returns INVALID_REQUEST in any heartbeat after the first, including one that leaves the group."""
     member = Consumer(kafka, kafka.group(), id="", instance="i")
     assert member.heartbeat(member_epoch=epoch, instance_id="i").error_code == INVALID
 
 
-@case(ConsumerGroupHeartbeatRequest, versions="0", why="KIP-848; v0: the broker makes the id", **CASE)
+@case(
+    ConsumerGroupHeartbeatRequest,
+    versions="0",
+    why="KIP-848: in v0 the broker generates the member ID",
+    **CASE,
+)
 def test_an_id_is_made(kafka: Kafka) -> None:
-    """In v0 a member without an id is given one."""
+    """In v0, the broker generates a 22-character member ID for a member that joins without one."""
     answer = Consumer(kafka, kafka.group(), ANY, id="").join()
     assert answer.error_code == 0
     assert len(answer.member_id) == 22
@@ -79,7 +86,9 @@ def test_an_id_is_made(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, versions="1+", why="KIP-1082", **CASE)
 def test_the_client_makes_the_id(kafka: Kafka) -> None:
-    """From v1 on the client makes the member id: without one it is INVALID_REQUEST; any text will do."""
+    """From v1, the client generates the member ID. The broker accepts any string and returns INVALID_REQUEST if it is
+    empty.
+    """
     group = kafka.group()
     assert Consumer(kafka, group, ANY, id="").join().error_code == INVALID
     answer = Consumer(kafka, group, ANY, id="my own").join()
@@ -88,14 +97,14 @@ def test_the_client_makes_the_id(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why=VALIDATION, **CASE)
 def test_an_instance_must_name_itself_to_leave_for_a_while(kafka: Kafka) -> None:
-    """Epoch -2, to leave for a while, is for static members: without an instance id it is INVALID_REQUEST."""
+    """Epoch -2 (a static member leaves temporarily) returns INVALID_REQUEST without an instance ID."""
     member = joined(kafka, kafka.topic())
     assert member.leave(LEAVE_STATIC).error_code == INVALID
 
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: group.consumer.assignors", **CASE)
 def test_an_unknown_assignor(kafka: Kafka) -> None:
-    """An assignor that the broker does not have is UNSUPPORTED_ASSIGNOR, and the message names those that it has."""
+    """An unknown server assignor returns UNSUPPORTED_ASSIGNOR, and the error message lists the supported assignors."""
     answer = Consumer(kafka, kafka.group(), ANY, server_assignor="mine").join()
     assert answer.error_code == ErrorCode.UNSUPPORTED_ASSIGNOR
     assert "uniform" in answer.error_message
@@ -104,7 +113,7 @@ def test_an_unknown_assignor(kafka: Kafka) -> None:
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: group.consumer.assignors", **CASE)
 @pytest.mark.parametrize("assignor", ["uniform", "range"])
 def test_known_assignors(kafka: Kafka, assignor: str) -> None:
-    """The assignors uniform and range are there, and the group is shown with the one that its member prefers."""
+    """The broker supports the uniform and range assignors, and the group uses the one that its member requests."""
     member = Consumer(kafka, kafka.group(), kafka.topic(), server_assignor=assignor)
     assert member.join().error_code == 0
     assert described(kafka, member.group).assignor_name == assignor
@@ -113,7 +122,7 @@ def test_known_assignors(kafka: Kafka, assignor: str) -> None:
 @case(ConsumerGroupHeartbeatRequest, why="GroupMetadataManager.getOrMaybeCreateConsumerGroup", **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
-    """Only a first heartbeat makes a group: with any other epoch an unknown one is GROUP_ID_NOT_FOUND."""
+    """An unknown group returns GROUP_ID_NOT_FOUND unless the member is joining with epoch 0."""
     answer = Consumer(kafka, kafka.group()).heartbeat(member_epoch=epoch)
     assert answer.error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
@@ -121,7 +130,7 @@ def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
 @case(ConsumerGroupHeartbeatRequest, why="ConsumerGroup.getOrMaybeCreateMember", **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
-    """A member that the group does not have is UNKNOWN_MEMBER_ID unless it joins."""
+    """An unknown member returns UNKNOWN_MEMBER_ID unless it is joining with epoch 0."""
     member = joined(kafka, kafka.topic())
     stranger = Consumer(kafka, member.group, id="stranger")
     assert stranger.heartbeat(member_epoch=epoch).error_code == ErrorCode.UNKNOWN_MEMBER_ID
@@ -129,7 +138,7 @@ def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="throwIfConsumerGroupMemberEpochIsInvalid", **CASE)
 def test_an_epoch_to_come(kafka: Kafka) -> None:
-    """A member epoch above the member's is FENCED_MEMBER_EPOCH."""
+    """An epoch above the member's current epoch returns FENCED_MEMBER_EPOCH."""
     member = joined(kafka, kafka.topic())
     answer = member.heartbeat(member_epoch=member.epoch + 1)
     assert answer.error_code == ErrorCode.FENCED_MEMBER_EPOCH
@@ -138,7 +147,9 @@ def test_an_epoch_to_come(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="throwIfConsumerGroupMemberEpochIsInvalid", **CASE)
 def test_an_answer_that_was_lost(kafka: Kafka) -> None:
-    """The epoch before is taken from a member that owns no more than it has: it did not get the answer with the new one."""
+    """The previous epoch is accepted if the member owns only partitions that are still assigned to it, because it may
+    have missed a response. Otherwise it returns FENCED_MEMBER_EPOCH.
+    """
     topic = kafka.topic(partitions=2)
     member = joined(kafka, topic)
     before, owned = member.epoch, member.owned
@@ -153,7 +164,7 @@ def test_an_answer_that_was_lost(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="throwIfConsumerGroupMemberEpochIsInvalid", **CASE)
 def test_the_epoch_before_without_a_list(kafka: Kafka) -> None:
-    """The epoch before, from a member that does not say what it owns, is FENCED_MEMBER_EPOCH."""
+    """The previous epoch returns FENCED_MEMBER_EPOCH if the heartbeat has no list of owned partitions."""
     first = kafka.topic()
     member = joined(kafka, first)
     before = member.epoch
@@ -170,7 +181,9 @@ def test_the_epoch_before_without_a_list(kafka: Kafka) -> None:
     **CASE | {"needs": (*NEW_GROUPS, Setting("group.consumer.max.size", at_most=32))},
 )
 def test_a_full_group(kafka: Kafka) -> None:
-    """Who comes to a group of group.consumer.max.size members is GROUP_MAX_SIZE_REACHED; who is there goes on."""
+    """A group with group.consumer.max.size members returns GROUP_MAX_SIZE_REACHED to a new member. Its members can
+    rejoin.
+    """
     topic, group = kafka.topic(), kafka.group()
     members = [
         Consumer(kafka, group, topic)

@@ -1,4 +1,4 @@
-"""Consumer groups (KIP-848): sessions, settings of a group, and who does not give partitions back."""
+"""Consumer groups (KIP-848): session and rebalance timeouts, group configs and member removal."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CASE: dict[str, Any] = {
 
 
 def group_of(kafka: Kafka, **settings: int) -> str:
-    """A fresh group with settings of its own: session_timeout_ms is consumer.session.timeout.ms."""
+    """Return a new group ID with config overrides; `session_timeout_ms` sets consumer.session.timeout.ms."""
     group = kafka.group()
     configs = [
         AlterableConfig(name=f"consumer.{name.replace('_', '.')}", value=str(value))
@@ -46,7 +46,7 @@ def group_of(kafka: Kafka, **settings: int) -> str:
 
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_the_interval_of_a_group(kafka: Kafka) -> None:
-    """The interval of heartbeats can be set for a group, and its members are told at their next heartbeat."""
+    """Heartbeat responses return the group's consumer.heartbeat.interval.ms override."""
     topic, group = kafka.topic(), group_of(kafka, heartbeat_interval_ms=700)
     member = Consumer(kafka, group, topic)
     member.join()
@@ -62,7 +62,7 @@ def test_the_interval_of_a_group(kafka: Kafka) -> None:
     needs=NEW_GROUPS,
 )
 def test_an_administrator_sends_a_member_away(kafka: Kafka) -> None:
-    """LeaveGroup removes a member of the newer protocol, too, and its next heartbeat is UNKNOWN_MEMBER_ID."""
+    """LeaveGroup also removes a consumer protocol member, whose next heartbeat then returns UNKNOWN_MEMBER_ID."""
     member = joined(kafka, kafka.topic(), group=lasting_group(kafka))
     identity = MemberIdentity(member_id=member.id)
     (left,) = kafka.ask(LeaveGroupRequest(group_id=member.group, members=[identity])).members
@@ -72,13 +72,13 @@ def test_an_administrator_sends_a_member_away(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_a_session_expires(kafka: Kafka) -> None:
-    """Who sends no heartbeat for the session timeout is out, and the others get its partitions."""
+    """A member that sends no heartbeat within the session timeout is removed, and the other members get its partitions."""
     topic, group = (
         kafka.topic(partitions=2),
         group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=2000),
     )
     first = joined(kafka, topic, group=group)
-    assert eventually(lambda: first.heartbeat().heartbeat_interval_ms == 300)  # the settings are heeded
+    assert eventually(lambda: first.heartbeat().heartbeat_interval_ms == 300)  # the configs are applied
     second = Consumer(kafka, group, topic)
     second.join()
     first.settle(epoch=second.epoch)
@@ -88,10 +88,10 @@ def test_a_session_expires(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_an_instance_stays_away(kafka: Kafka) -> None:
-    """An instance that left for a while and does not come back within the session timeout is out."""
+    """A static member that left with epoch -2 is removed if it does not rejoin within the session timeout."""
     topic, group = kafka.topic(), group_of(kafka, heartbeat_interval_ms=300, session_timeout_ms=1000)
     member = joined(kafka, topic, group=group, instance=kafka.name("instance"))
-    assert eventually(lambda: member.heartbeat().heartbeat_interval_ms == 300)  # the settings are heeded
+    assert eventually(lambda: member.heartbeat().heartbeat_interval_ms == 300)  # the configs are applied
     member.leave(LEAVE_STATIC)
     assert len(described(kafka, group).members) == 1
     assert eventually(lambda: described(kafka, group).members == [])
@@ -99,7 +99,7 @@ def test_an_instance_stays_away(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, **CASE)
 def test_who_does_not_give_back(kafka: Kafka) -> None:
-    """Who does not give a partition back within its rebalance timeout is out, though it sends heartbeats."""
+    """A member that does not revoke a partition within its rebalance timeout is removed, even if it sends heartbeats."""
     topic, group = kafka.topic(partitions=2), kafka.group()
     first = joined(kafka, topic, group=group, rebalance_timeout_ms=500)
     second = Consumer(kafka, group, topic)

@@ -1,4 +1,4 @@
-"""DeleteGroups (KIP-229): a group without members, with all its offsets."""
+"""DeleteGroups (KIP-229)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def delete(kafka: Kafka, *groups: str) -> list[tuple[str, int]]:
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="KIP-229")
 def test_an_empty_group_is_deleted(kafka: Kafka) -> None:
-    """A group without members is deleted: it is Dead, and its offsets are gone."""
+    """Deleting an empty group removes the group and its committed offsets."""
     group, topic = emptied(kafka), kafka.topic()
     commit(kafka, group, topic, 5)
     assert delete(kafka, group) == [(group, 0)]
@@ -36,7 +36,7 @@ def test_an_empty_group_is_deleted(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="GroupMetadataManager.validateDeleteGroup")
 def test_a_group_of_offsets_alone_is_deleted(kafka: Kafka) -> None:
-    """A group that was made by a commit alone is deleted like others."""
+    """A group that was created only by an offset commit can be deleted."""
     group = lasting_group(kafka)
     assert delete(kafka, group) == [(group, 0)]
     assert described(kafka, group).group_state == "Dead"
@@ -44,7 +44,7 @@ def test_a_group_of_offsets_alone_is_deleted(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="ClassicGroup.validateDeleteGroup")
 def test_a_group_with_members(kafka: Kafka) -> None:
-    """A group that has members, in whatever state, is NON_EMPTY_GROUP and lives on."""
+    """Deleting a group with members returns NON_EMPTY_GROUP, even during a rebalance, and does not affect the members."""
     (running,) = stable(kafka)
     (joining,) = joined(kafka)
     codes = dict(delete(kafka, running.group, joining.group))
@@ -54,29 +54,29 @@ def test_a_group_with_members(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="GroupMetadataManager.validateDeleteGroup")
 def test_an_unknown_group(kafka: Kafka) -> None:
-    """A group that nobody knows is GROUP_ID_NOT_FOUND."""
+    """An unknown group returns GROUP_ID_NOT_FOUND."""
     group = kafka.group()
     assert delete(kafka, group) == [(group, ErrorCode.GROUP_ID_NOT_FOUND)]
 
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="GroupMetadataManager.validateDeleteGroup")
 def test_a_group_is_deleted_once(kafka: Kafka) -> None:
-    """A second deletion finds nothing: GROUP_ID_NOT_FOUND."""
+    """Deleting a group a second time returns GROUP_ID_NOT_FOUND."""
     group = lasting_group(kafka)
     assert delete(kafka, group) == [(group, 0)]
     assert delete(kafka, group) == [(group, ErrorCode.GROUP_ID_NOT_FOUND)]
 
 
-@case(DeleteGroupsRequest, feature=FEATURE, why="KafkaApis.handleDeleteGroupsRequest: distinct")
+@case(DeleteGroupsRequest, feature=FEATURE, why="KafkaApis.handleDeleteGroupsRequest")
 def test_the_same_group_twice(kafka: Kafka) -> None:
-    """A group that is named twice is deleted and answered once."""
+    """A group that appears twice in the request is deleted and gets a single result."""
     group = lasting_group(kafka)
     assert delete(kafka, group, group) == [(group, 0)]
 
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="GroupCoordinatorShard.deleteGroups")
 def test_each_group_for_itself(kafka: Kafka) -> None:
-    """Several groups are answered each for itself: one that cannot be deleted does not keep the others."""
+    """An error for one group does not affect the other groups in the request."""
     (member,) = stable(kafka)
     expected = {
         lasting_group(kafka): 0,
@@ -88,13 +88,13 @@ def test_each_group_for_itself(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="KafkaApis.handleDeleteGroupsRequest")
 def test_no_groups(kafka: Kafka) -> None:
-    """A request for no groups is answered with none."""
+    """A request with no groups gets a response with no groups."""
     assert delete(kafka) == []
 
 
 @case(DeleteGroupsRequest, feature=FEATURE, why="GroupMetadataManager.createGroupTombstoneRecords")
 def test_a_deleted_group_begins_anew(kafka: Kafka) -> None:
-    """A group that was deleted can be joined again, and begins with generation 1."""
+    """A deleted group can be joined again and starts at generation 1."""
     group = emptied(kafka)
     assert delete(kafka, group) == [(group, 0)]
     member = Member(kafka, group, instance=kafka.name("instance"))

@@ -1,4 +1,4 @@
-"""DescribeGroups: a group with its members, as an administrator sees it."""
+"""DescribeGroups for classic groups in each state."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def describe(kafka: Kafka, *groups: str, **options: Any) -> list[Any]:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="GroupMetadataManager.describeGroups")
 def test_a_stable_group(kafka: Kafka) -> None:
-    """A Stable group is shown with protocol type, protocol, and members with client, metadata and assignment."""
+    """A Stable group is described with its protocol type and name, and each member's client, metadata and assignment."""
     (member,) = stable(kafka)
     (row,) = describe(kafka, member.group)
     assert (row.error_code, row.group_id, row.group_state) == (0, member.group, "Stable")
@@ -49,7 +49,7 @@ def test_a_stable_group(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="ClassicGroupMember.describe(protocolName)")
 def test_the_metadata_of_the_chosen_protocol(kafka: Kafka) -> None:
-    """A member is shown with the metadata of the protocol that the group uses, not of the one that it likes best."""
+    """A member is described with its metadata for the group's selected protocol, not for the protocol that it prefers."""
     ours, theirs = (subscription("any", user_data=data) for data in (b"best", b"common"))
     members = joined(kafka, protocols={"roundrobin": ours, "range": theirs})
     add(members, Member(kafka, members[0].group, protocols={"range": theirs}))
@@ -61,7 +61,7 @@ def test_the_metadata_of_the_chosen_protocol(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="ClassicGroupMember.describeNoMetadata")
 def test_a_group_before_the_sync(kafka: Kafka) -> None:
-    """Before the assignment is there the group is CompletingRebalance, without protocol; its members have no metadata."""
+    """In CompletingRebalance, the protocol name and the members' metadata and assignments are empty."""
     (member,) = joined(kafka)
     (row,) = describe(kafka, member.group)
     assert (row.group_state, row.protocol_type, row.protocol_data) == ("CompletingRebalance", "consumer", "")
@@ -72,7 +72,7 @@ def test_a_group_before_the_sync(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="ClassicGroupMember.describeNoMetadata")
 def test_a_group_that_rebalances(kafka: Kafka) -> None:
-    """While members are to join again the group is PreparingRebalance, without protocol, and shows all members."""
+    """In PreparingRebalance, all members are listed, but the protocol name and the members' metadata are empty."""
     first, second = stable(kafka, 2)
     first.send_join()
     second.notices_rebalance()
@@ -84,7 +84,7 @@ def test_a_group_that_rebalances(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="GroupMetadataManager.describeGroups")
 def test_a_group_without_members(kafka: Kafka) -> None:
-    """A group whose members have left is Empty, with its protocol type and without a protocol."""
+    """A group whose members have all left is Empty, keeps its protocol type, and has an empty protocol name."""
     (row,) = describe(kafka, emptied(kafka))
     assert (row.error_code, row.group_state) == (0, "Empty")
     assert (row.protocol_type, row.protocol_data, list(row.members)) == ("consumer", "", [])
@@ -92,7 +92,7 @@ def test_a_group_without_members(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="ClassicGroup: a simple group", also=(OffsetCommitRequest,))
 def test_a_group_of_offsets_alone(kafka: Kafka) -> None:
-    """A group that was made by a commit alone is Empty and has no protocol type."""
+    """A group that was created only by an offset commit is Empty and has an empty protocol type."""
     group = kafka.group()
     commit(kafka, group, kafka.topic())
     (row,) = describe(kafka, group)
@@ -101,7 +101,7 @@ def test_a_group_of_offsets_alone(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, versions="0-5", feature=FEATURE, why="GroupMetadataManager.describeGroups")
 def test_an_unknown_group_is_dead(kafka: Kafka) -> None:
-    """Before v6 a group that nobody knows is Dead, without an error."""
+    """Before v6, an unknown group is described as Dead with no error."""
     group = kafka.group()
     (row,) = describe(kafka, group)
     assert (row.error_code, row.group_id, row.group_state) == (0, group, "Dead")
@@ -110,7 +110,7 @@ def test_an_unknown_group_is_dead(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, versions="6+", feature=FEATURE, why="KIP-1043")
 def test_an_unknown_group_is_not_found(kafka: Kafka) -> None:
-    """From v6 on a group that nobody knows is Dead with GROUP_ID_NOT_FOUND and a message."""
+    """From v6, an unknown group is described as Dead with GROUP_ID_NOT_FOUND and an error message that names the group."""
     group = kafka.group()
     (row,) = describe(kafka, group)
     assert (row.error_code, row.group_state) == (ErrorCode.GROUP_ID_NOT_FOUND, "Dead")
@@ -123,7 +123,7 @@ def test_an_unknown_group_is_not_found(kafka: Kafka) -> None:
     why="GroupMetadataManager.describeGroups",
 )
 def test_several_groups(kafka: Kafka) -> None:
-    """Several groups are described by one request, each in a row of its own."""
+    """Each group in the request gets its own result."""
     (member,) = stable(kafka)
     groups = {emptied(kafka): "Empty", member.group: "Stable", kafka.group(): "Dead"}
     assert {row.group_id: row.group_state for row in describe(kafka, *groups)} == groups
@@ -131,20 +131,20 @@ def test_several_groups(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="GroupMetadataManager.describeGroups")
 def test_no_groups(kafka: Kafka) -> None:
-    """A request for no groups is answered with none."""
+    """A request with no groups gets a response with no groups."""
     assert describe(kafka) == []
 
 
 @case(DescribeGroupsRequest, feature=FEATURE, why="GroupMetadataManager.describeGroups")
 def test_the_same_group_twice(kafka: Kafka) -> None:
-    """A group that is asked for twice is described twice."""
+    """A group that appears twice in the request is described twice."""
     group = lasting_group(kafka)
     assert [row.group_id for row in describe(kafka, group, group)] == [group, group]
 
 
 @case(DescribeGroupsRequest, versions="3+", feature=FEATURE, why="KIP-430")
 def test_operations_that_nobody_asked_for(kafka: Kafka) -> None:
-    """Authorized operations are told on request only; else the field is the smallest number there is."""
+    """authorized_operations is -2147483648 unless the request asks for it."""
     (row,) = describe(kafka, lasting_group(kafka))
     assert row.authorized_operations == NOT_ASKED
 
@@ -153,7 +153,9 @@ def test_operations_that_nobody_asked_for(kafka: Kafka) -> None:
     DescribeGroupsRequest, versions="3+", feature=FEATURE, why="KIP-430; AclEntry.supportedOperations(GROUP)"
 )
 def test_authorized_operations(kafka: Kafka) -> None:
-    """On request one bit is set for each operation: Read, Delete, Describe, and in 4.x DescribeConfigs, AlterConfigs."""
+    """If requested, authorized_operations has READ, DELETE and DESCRIBE, and in 4.x also DESCRIBE_CONFIGS and
+    ALTER_CONFIGS.
+    """
     (row,) = describe(kafka, lasting_group(kafka), include_authorized_operations=True)
     assert row.authorized_operations in kafka.either(v3=ALL_OF_3_9, v4=ALL_OF_4X)
 
@@ -161,7 +163,7 @@ def test_authorized_operations(kafka: Kafka) -> None:
 @case(DescribeGroupsRequest, versions="latest", feature=FEATURE, why="GroupMetadataManager.describeGroups")
 @pytest.mark.parametrize("client_id", ["", None])
 def test_a_member_without_a_client_id(kafka: Kafka, client_id: str | None) -> None:
-    """The client id of a member that has none is shown as an empty text."""
+    """A member that joined with a null or empty client ID is described with an empty client ID."""
     member = Member(kafka, lasting_group(kafka), instance=kafka.name("instance"))
     answer = member.connection.ask(member.join_request(), client_id=client_id)
     assert answer.error_code == 0

@@ -1,4 +1,4 @@
-"""FindCoordinator: which broker looks after a group, a transactional id, a share partition."""
+"""FindCoordinator for groups, transactional IDs and share partitions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NO_NODE = -1
 
 
 def find(kafka: Kafka, *keys: str, kind: int = GROUP) -> list[Any]:
-    """Rows of the answer; before v4, where one key is asked for, the answer itself."""
+    """Return one result per key. Before v4, which has a single key, the result is the response itself."""
     request = FindCoordinatorRequest(key=keys[0] if keys else "", key_type=kind, coordinator_keys=list(keys))
     answer = kafka.ask(request)
     return list(answer.coordinators) if kafka.version(FindCoordinatorRequest) >= 4 else [answer]
@@ -26,7 +26,7 @@ def place(row: Any) -> tuple[int, int, str, int]:
 
 @case(FindCoordinatorRequest, feature=FEATURE, why="KafkaApis.getCoordinator")
 def test_the_coordinator_of_a_group(kafka: Kafka) -> None:
-    """The coordinator of a group, also of one that nobody knows, is a broker of the cluster, with its address."""
+    """FindCoordinator returns the node ID and address of a broker in the cluster, even if the group does not exist."""
     group = kafka.group()
     (row,) = find(kafka, group)
     assert row.error_code == 0
@@ -35,7 +35,7 @@ def test_the_coordinator_of_a_group(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, feature=FEATURE, why="KafkaApis.getCoordinator")
 def test_the_same_broker_each_time(kafka: Kafka) -> None:
-    """The same group has the same coordinator, whichever broker is asked."""
+    """Every broker returns the same coordinator for a given group."""
     group = kafka.group()
     request = FindCoordinatorRequest(key=group, coordinator_keys=[group])
     answers = [kafka.ask(request, to=node) for node in kafka.nodes] * 2
@@ -45,7 +45,7 @@ def test_the_same_broker_each_time(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, feature=FEATURE, why="KafkaApis.getCoordinator")
 def test_an_empty_group_id_has_a_coordinator(kafka: Kafka) -> None:
-    """An empty group id is looked after like any other."""
+    """An empty group ID has a coordinator like any other group ID."""
     kafka.group()
     (row,) = find(kafka, "")
     assert row.error_code == 0
@@ -53,7 +53,7 @@ def test_an_empty_group_id_has_a_coordinator(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="1+", feature=FEATURE, why="KIP-98", also=(AddPartitionsToTxnRequest,))
 def test_the_coordinator_of_a_transactional_id(kafka: Kafka) -> None:
-    """From v1 on the coordinator of a transactional id is found by key type 1."""
+    """From v1, key type 1 returns the coordinator of a transactional ID."""
     key = kafka.name("txn")
     kafka.coordinator(key, TRANSACTION)
     (row,) = find(kafka, key, kind=TRANSACTION)
@@ -62,14 +62,14 @@ def test_the_coordinator_of_a_transactional_id(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="1-3", feature=FEATURE, why="FindCoordinatorResponse")
 def test_the_message_says_none(kafka: Kafka) -> None:
-    """From v1 to v3 the error message of a success is "NONE"."""
+    """In v1 to v3, a successful response has the error message "NONE"."""
     (row,) = find(kafka, kafka.group())
     assert (row.error_code, row.error_message) == (0, "NONE")
 
 
 @case(FindCoordinatorRequest, versions="4+", feature=FEATURE, why="KIP-699")
 def test_several_keys(kafka: Kafka) -> None:
-    """From v4 on several keys are asked for at once; each has its row, in the order asked, also the second time."""
+    """From v4, each key gets its own result in request order, and a duplicate key gets two results."""
     first, second = kafka.group(), kafka.group()
     keys = [first, second, first]
     rows = find(kafka, *keys)
@@ -78,20 +78,20 @@ def test_several_keys(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="4+", feature=FEATURE, why="KIP-699")
 def test_no_keys(kafka: Kafka) -> None:
-    """From v4 on a request for no keys is answered with no rows."""
+    """From v4, a request with no keys gets a response with no coordinators."""
     assert find(kafka) == []
 
 
 @case(FindCoordinatorRequest, versions="4+", feature=FEATURE, why="KIP-699")
 def test_the_old_fields_are_not_used(kafka: Kafka) -> None:
-    """From v4 on a row has neither message nor anything in the fields of a single key."""
+    """From v4, a successful result has an empty error message."""
     (row,) = find(kafka, kafka.group())
     assert row.error_message == ""
 
 
-@case(FindCoordinatorRequest, versions="1-5", feature=FEATURE, why="KIP-932: from v6 on")
+@case(FindCoordinatorRequest, versions="1-5", feature=FEATURE, why="KIP-932: share keys require v6")
 def test_share_keys_before_v6(kafka: Kafka) -> None:
-    """Key type 2 (share) before v6 is INVALID_REQUEST, in every row."""
+    """Before v6, key type 2 (share) returns INVALID_REQUEST and node ID -1."""
     (row,) = find(kafka, "group:AAAAAAAAAAAAAAAAAAAAAA:0", kind=SHARE)
     assert row.error_code == ErrorCode.INVALID_REQUEST
     assert row.node_id == NO_NODE
@@ -105,7 +105,7 @@ def test_share_keys_before_v6(kafka: Kafka) -> None:
     needs=(Feature("share.version"),),
 )
 def test_the_coordinator_of_a_share_partition(kafka: Kafka) -> None:
-    """From v6 on a key of group, topic id and partition has a share coordinator."""
+    """From v6, key type 2 returns the share coordinator for a key of the form group:topicId:partition."""
     key = f"{kafka.name('share')}:AAAAAAAAAAAAAAAAAAAAAA:0"
     assert eventually(lambda: find(kafka, key, kind=SHARE)[0].error_code == 0)
 
@@ -114,11 +114,11 @@ def test_the_coordinator_of_a_share_partition(kafka: Kafka) -> None:
     FindCoordinatorRequest,
     versions="latest",
     feature=FEATURE,
-    why="KafkaApis.getCoordinator: by the offsets topic's partitions",
+    why="KafkaApis.getCoordinator: groups are hashed to the partitions of __consumer_offsets",
     needs=(Brokers(2),),
 )
 def test_groups_are_spread(kafka: Kafka) -> None:
-    """In a cluster groups are spread over several brokers."""
+    """In a cluster, different groups are coordinated by different brokers."""
     kafka.group()
     rows = find(kafka, *[kafka.name("group") for _ in range(50)])
     assert len({row.node_id for row in rows}) > 1

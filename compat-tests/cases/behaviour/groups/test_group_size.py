@@ -1,4 +1,4 @@
-"""group.max.size (KIP-389): how many members a group takes."""
+"""The limit on the size of a classic group: group.max.size (KIP-389)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ SMALL = (Setting("group.max.size", at_most=32, at_least=3),)
 
 
 def full(kafka: Kafka) -> list[Member]:
-    """A Stable group that takes nobody more; the first one leads."""
+    """Create a Stable group of group.max.size members. The first member is the leader."""
     size = int(kafka.subject.setting("group.max.size") or 0)
     members = [Member(kafka, lasting_group(kafka))]
     members[0].join()
     newcomers = [Member(kafka, members[0].group) for _ in range(size - 1)]
-    for member in newcomers:  # all ids first: the rebalance waits for those who have one
+    for member in newcomers:  # get all member IDs first, so that the rebalance waits for every member
         member.fetch_id(4)
     for member in newcomers:
         member.send_join()
@@ -30,7 +30,7 @@ def full(kafka: Kafka) -> list[Member]:
 
 @case(JoinGroupRequest, versions="4+", feature=FEATURE, why="KIP-389", needs=SMALL)
 def test_a_full_group(kafka: Kafka) -> None:
-    """Who comes to a group of group.max.size members is told GROUP_MAX_SIZE_REACHED; nobody there is disturbed."""
+    """A group with group.max.size members returns GROUP_MAX_SIZE_REACHED to a new member and does not rebalance."""
     members = full(kafka)
     late = Member(kafka, members[0].group)
     answer = late.connection.ask(late.join_request())
@@ -40,7 +40,7 @@ def test_a_full_group(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="KIP-389", needs=SMALL)
 def test_members_of_a_full_group_join_again(kafka: Kafka) -> None:
-    """The members of a full group themselves may join again, and all of them do."""
+    """The existing members of a full group can rejoin it."""
     members = full(kafka)
     members[0].send_join()
     members[1].notices_rebalance()
@@ -51,7 +51,7 @@ def test_members_of_a_full_group_join_again(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="KIP-389", needs=SMALL)
 def test_a_place_that_became_free(kafka: Kafka) -> None:
-    """When a member of a full group leaves, another one may come."""
+    """After a member leaves a full group, a new member can join."""
     members = full(kafka)
     assert members.pop().leave() == 0
     late = Member(kafka, members[0].group)
@@ -64,7 +64,7 @@ def test_a_place_that_became_free(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="group.max.size is per group", needs=SMALL)
 def test_other_groups_have_room(kafka: Kafka) -> None:
-    """A full group says nothing about others."""
+    """A full group does not prevent members from joining other groups."""
     full(kafka)
     (member,) = stable(kafka)
     assert member.heartbeat() == 0

@@ -1,4 +1,4 @@
-"""Heartbeat: a member lives, and hears what goes on."""
+"""Heartbeat in classic groups: member validation, rebalance notification and session timeouts."""
 
 from __future__ import annotations
 
@@ -15,16 +15,19 @@ SHORT_SESSIONS = (Setting("group.min.session.timeout.ms", at_most=1000),)
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupHeartbeat")
 def test_heartbeat_of_a_stable_group(kafka: Kafka) -> None:
-    """In a Stable group a heartbeat of the current generation is fine."""
+    """A heartbeat with the current generation succeeds in a Stable group."""
     for member in stable(kafka, 2):
         assert member.heartbeat() == 0
 
 
 @case(
-    HeartbeatRequest, versions="latest", feature=FEATURE, why="ClassicGroup.validateMember: by the id alone"
+    HeartbeatRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="ClassicGroup.validateMember: a member is not bound to a connection",
 )
 def test_heartbeat_over_another_connection(kafka: Kafka) -> None:
-    """A member whose connection was cut goes on over another one, and its group does not rebalance."""
+    """A member that loses its connection can send heartbeats on a new one, and the group does not rebalance."""
     first, second = stable(kafka, 2)
     first.connection.reset()
     first.connection = kafka.connection(about=first.leave_request())
@@ -33,14 +36,14 @@ def test_heartbeat_over_another_connection(kafka: Kafka) -> None:
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupHeartbeat; KAFKA-9710")
 def test_heartbeat_before_the_sync(kafka: Kafka) -> None:
-    """While the leader works out the assignment (CompletingRebalance) a heartbeat is fine."""
+    """A heartbeat succeeds while the group waits for the leader's assignment (CompletingRebalance)."""
     (member,) = joined(kafka)
     assert member.heartbeat() == 0
 
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupHeartbeat")
 def test_heartbeat_during_a_rebalance(kafka: Kafka) -> None:
-    """While members are to join again a heartbeat is REBALANCE_IN_PROGRESS, until this one has."""
+    """In PreparingRebalance, a heartbeat returns REBALANCE_IN_PROGRESS until the member has rejoined."""
     first, second = stable(kafka, 2)
     first.send_join()
     assert second.notices_rebalance()
@@ -52,14 +55,14 @@ def test_heartbeat_during_a_rebalance(kafka: Kafka) -> None:
 @case(HeartbeatRequest, feature=FEATURE, why="ClassicGroup.validateMember")
 @pytest.mark.parametrize("step", [-1, 1])
 def test_heartbeat_of_another_generation(kafka: Kafka, step: int) -> None:
-    """A heartbeat with a generation that is past or to come is ILLEGAL_GENERATION."""
+    """A heartbeat with an older or newer generation returns ILLEGAL_GENERATION."""
     (member,) = stable(kafka)
     assert member.heartbeat(generation_id=member.generation + step) == ErrorCode.ILLEGAL_GENERATION
 
 
 @case(HeartbeatRequest, feature=FEATURE, why="ClassicGroup.validateMember")
 def test_an_old_generation_during_a_rebalance(kafka: Kafka) -> None:
-    """While members are to join again, a generation before the last is ILLEGAL_GENERATION, not REBALANCE_IN_PROGRESS."""
+    """In PreparingRebalance, a heartbeat with an old generation returns ILLEGAL_GENERATION, not REBALANCE_IN_PROGRESS."""
     first, second = stable(kafka, 2)
     first.send_join()
     second.notices_rebalance()
@@ -68,7 +71,7 @@ def test_an_old_generation_during_a_rebalance(kafka: Kafka) -> None:
 
 @case(HeartbeatRequest, feature=FEATURE, why="ClassicGroup.validateMember")
 def test_heartbeat_of_an_unknown_member(kafka: Kafka) -> None:
-    """A heartbeat of a member that the group does not have is UNKNOWN_MEMBER_ID, whatever its generation."""
+    """A heartbeat from an unknown member returns UNKNOWN_MEMBER_ID, regardless of its generation."""
     (member,) = stable(kafka)
     assert member.heartbeat(member_id="stranger") == ErrorCode.UNKNOWN_MEMBER_ID
     assert member.heartbeat(member_id="stranger", generation_id=77) == ErrorCode.UNKNOWN_MEMBER_ID
@@ -76,7 +79,7 @@ def test_heartbeat_of_an_unknown_member(kafka: Kafka) -> None:
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupHeartbeat")
 def test_heartbeat_for_an_unknown_group(kafka: Kafka) -> None:
-    """A heartbeat for a group that does not exist is UNKNOWN_MEMBER_ID, and no group comes to be."""
+    """A heartbeat for an unknown group returns UNKNOWN_MEMBER_ID and does not create the group."""
     member = Member(kafka, kafka.group(), id="stranger")
     assert member.heartbeat(generation_id=1) == ErrorCode.UNKNOWN_MEMBER_ID
     assert described(kafka, member.group).group_state == "Dead"
@@ -84,20 +87,20 @@ def test_heartbeat_for_an_unknown_group(kafka: Kafka) -> None:
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupHeartbeat")
 def test_heartbeat_for_a_group_without_members(kafka: Kafka) -> None:
-    """A heartbeat for a group that has no members left is UNKNOWN_MEMBER_ID."""
+    """A heartbeat for an empty group returns UNKNOWN_MEMBER_ID."""
     member = Member(kafka, emptied(kafka), id="stranger")
     assert member.heartbeat(generation_id=2) == ErrorCode.UNKNOWN_MEMBER_ID
 
 
 @case(HeartbeatRequest, feature=FEATURE, why="GroupCoordinatorService.heartbeat")
 def test_heartbeat_for_an_empty_group_id(kafka: Kafka) -> None:
-    """A heartbeat with an empty group id is INVALID_GROUP_ID."""
+    """A heartbeat with an empty group ID returns INVALID_GROUP_ID."""
     assert Member(kafka, "", id="me").heartbeat(generation_id=1) == ErrorCode.INVALID_GROUP_ID
 
 
 @case(HeartbeatRequest, feature=FEATURE, why="KIP-394; ClassicGroup.validateMember")
 def test_heartbeat_of_a_pending_member(kafka: Kafka) -> None:
-    """Who was only given an id is no member: its heartbeat is UNKNOWN_MEMBER_ID."""
+    """A heartbeat from a pending member, which has a member ID but has not joined with it, returns UNKNOWN_MEMBER_ID."""
     member = Member(kafka, lasting_group(kafka))
     member.fetch_id(4)
     assert member.heartbeat(generation_id=0) == ErrorCode.UNKNOWN_MEMBER_ID
@@ -110,7 +113,7 @@ def test_heartbeat_of_a_pending_member(kafka: Kafka) -> None:
     needs=SHORT_SESSIONS,
 )
 def test_a_session_expires(kafka: Kafka) -> None:
-    """Who sends no heartbeat for its session timeout is out, and the others rebalance."""
+    """A member that sends no heartbeat within its session timeout is removed, and the group rebalances."""
     first, second = stable(kafka, 2, session_timeout_ms=1000)
     second.session_timeout_ms = 0
     assert eventually(lambda: first.heartbeat() == ErrorCode.REBALANCE_IN_PROGRESS)
@@ -127,7 +130,7 @@ def test_a_session_expires(kafka: Kafka) -> None:
     needs=SHORT_SESSIONS,
 )
 def test_heartbeats_keep_a_session(kafka: Kafka) -> None:
-    """A member lives on for as long as it sends heartbeats, far beyond its session timeout."""
+    """Each heartbeat resets the member's session timeout."""
     (member,) = stable(kafka, session_timeout_ms=1000)
     for _ in range(8):
         assert member.heartbeat() == 0
@@ -143,7 +146,7 @@ def test_heartbeats_keep_a_session(kafka: Kafka) -> None:
     needs=SHORT_SESSIONS,
 )
 def test_who_waits_in_a_join_needs_no_heartbeat(kafka: Kafka) -> None:
-    """A member that waits in a JoinGroup lives longer than its session timeout."""
+    """A member's session does not expire while the member waits for a JoinGroup response."""
     first, second = stable(kafka, 2, session_timeout_ms=1000)
     first.send_join()
     for _ in range(6):

@@ -1,4 +1,4 @@
-"""LeaveGroup: members go, one by one or many at once."""
+"""LeaveGroup for single members, batches of members and static members."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FEATURE = "classic groups"
 
 
 def leave(kafka: Kafka, group: str, *identities: dict[str, Any]) -> list[int]:
-    """Codes of the members (v3 and up)."""
+    """Send LeaveGroup (v3+) and return each member's error code."""
     answer = kafka.ask(
         LeaveGroupRequest(group_id=group, members=[MemberIdentity(**each) for each in identities])
     )
@@ -26,7 +26,7 @@ def leave(kafka: Kafka, group: str, *identities: dict[str, Any]) -> list[int]:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_the_last_member_leaves(kafka: Kafka) -> None:
-    """When the last member has left the group is Empty, with its protocol type and without a protocol."""
+    """After the last member leaves, the group is Empty, keeps its protocol type, and has an empty protocol name."""
     (member,) = stable(kafka)
     assert member.leave() == 0
     row = described(kafka, member.group)
@@ -36,7 +36,7 @@ def test_the_last_member_leaves(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_the_others_rebalance(kafka: Kafka) -> None:
-    """When a member leaves the others are to join again."""
+    """When a member leaves, the group rebalances."""
     first, second = stable(kafka, 2)
     assert second.leave() == 0
     assert first.heartbeat() == ErrorCode.REBALANCE_IN_PROGRESS
@@ -46,7 +46,7 @@ def test_the_others_rebalance(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="ClassicGroup.maybeElectNewJoinedLeader")
 def test_the_leader_leaves(kafka: Kafka) -> None:
-    """When the leader leaves another member leads the next generation."""
+    """When the leader leaves, another member becomes the leader of the next generation."""
     first, second = stable(kafka, 2)
     assert first.leave() == 0
     second.join()
@@ -56,7 +56,7 @@ def test_the_leader_leaves(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_who_has_left_is_unknown(kafka: Kafka) -> None:
-    """Who has left is no member: heartbeat and a second LeaveGroup are UNKNOWN_MEMBER_ID."""
+    """After a member has left, its Heartbeat and LeaveGroup requests return UNKNOWN_MEMBER_ID."""
     _, second = stable(kafka, 2)
     assert second.leave() == 0
     assert second.heartbeat() == ErrorCode.UNKNOWN_MEMBER_ID
@@ -65,20 +65,20 @@ def test_who_has_left_is_unknown(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_leaving_an_unknown_group(kafka: Kafka) -> None:
-    """LeaveGroup for a group that does not exist is UNKNOWN_MEMBER_ID: of the request before v3, of the member after."""
+    """Leaving an unknown group returns UNKNOWN_MEMBER_ID."""
     assert Member(kafka, kafka.group(), id="stranger").leave() == ErrorCode.UNKNOWN_MEMBER_ID
 
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="LeaveGroupResponse (KIP-345)")
 def test_errors_of_members_are_their_own(kafka: Kafka) -> None:
-    """From v3 on a member's error stands in its row, and the request itself has none."""
+    """From v3, a member's error appears in that member's entry, and the top-level error code is 0."""
     group = lasting_group(kafka)
     assert leave(kafka, group, {"member_id": "stranger"}) == [ErrorCode.UNKNOWN_MEMBER_ID]
 
 
 @case(LeaveGroupRequest, feature=FEATURE, why="GroupCoordinatorService.leaveGroup")
 def test_leaving_an_empty_group_id(kafka: Kafka) -> None:
-    """LeaveGroup with an empty group id is INVALID_GROUP_ID, of the request."""
+    """An empty group ID returns a top-level INVALID_GROUP_ID and no members."""
     member = Member(kafka, "", id="me")
     answer = member.connection.ask(member.leave_request())
     assert (answer.error_code, list(answer.members)) == (ErrorCode.INVALID_GROUP_ID, [])
@@ -86,7 +86,7 @@ def test_leaving_an_empty_group_id(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, feature=FEATURE, why="KIP-394; GroupMetadataManager.classicGroupLeave")
 def test_a_pending_member_leaves(kafka: Kafka) -> None:
-    """Who was only given an id can leave; a rebalance that waited for it goes on."""
+    """A pending member can leave, and a rebalance that was waiting for it then completes."""
     (present,) = stable(kafka)
     late = Member(kafka, present.group)
     late.fetch_id(4)
@@ -98,7 +98,7 @@ def test_a_pending_member_leaves(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="KIP-345")
 def test_many_leave_at_once(kafka: Kafka) -> None:
-    """Several members leave by one request; each has its own result, in the order asked, also one that is unknown."""
+    """One request can remove several members. Each gets its own result in request order, including an unknown member."""
     first, second, third = stable(kafka, 3)
     codes = leave(
         kafka, first.group, {"member_id": third.id}, {"member_id": "nobody"}, {"member_id": second.id}
@@ -111,7 +111,7 @@ def test_many_leave_at_once(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_the_same_member_twice(kafka: Kafka) -> None:
-    """A member that is named twice leaves once: the second is UNKNOWN_MEMBER_ID."""
+    """A member that appears twice in the request leaves, and its second entry returns UNKNOWN_MEMBER_ID."""
     first, second = stable(kafka, 2)
     codes = leave(kafka, first.group, {"member_id": second.id}, {"member_id": second.id})
     assert codes == [0, ErrorCode.UNKNOWN_MEMBER_ID]
@@ -119,7 +119,7 @@ def test_the_same_member_twice(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="LeaveGroupRequest")
 def test_nobody_leaves(kafka: Kafka) -> None:
-    """LeaveGroup that names no members changes nothing and is fine."""
+    """A request with no members succeeds and does not affect the group."""
     (member,) = stable(kafka)
     assert leave(kafka, member.group) == []
     assert member.heartbeat() == 0
@@ -129,7 +129,7 @@ def test_nobody_leaves(kafka: Kafka) -> None:
     LeaveGroupRequest, versions="3+", feature=FEATURE, why="KIP-345; GroupMetadataManager.classicGroupLeave"
 )
 def test_leaving_by_instance_id(kafka: Kafka) -> None:
-    """A static member is taken out by its instance id alone, as kafka-consumer-groups and Kafka Streams do."""
+    """A static member can be removed by its instance ID alone, as admin clients and Kafka Streams do."""
     first, second = stable(kafka, 2)
     static = Member(kafka, first.group, instance=kafka.name("instance"))
     static.send_join()
@@ -144,7 +144,7 @@ def test_leaving_by_instance_id(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="KIP-345")
 def test_an_unknown_instance_leaves(kafka: Kafka) -> None:
-    """An instance id that the group does not have is UNKNOWN_MEMBER_ID, also with the id of a member that is there."""
+    """An unknown instance ID returns UNKNOWN_MEMBER_ID, even together with a valid member ID."""
     (member,) = stable(kafka)
     codes = leave(
         kafka,
@@ -158,7 +158,7 @@ def test_an_unknown_instance_leaves(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="3+", feature=FEATURE, why="KIP-345")
 def test_an_instance_leaves_under_a_wrong_member_id(kafka: Kafka) -> None:
-    """An instance id with another member id than it has is FENCED_INSTANCE_ID, and the member stays."""
+    """An instance ID with the wrong member ID returns FENCED_INSTANCE_ID, and the member stays in the group."""
     instance = kafka.name("instance")
     (member,) = stable(kafka, instance=instance)
     codes = leave(kafka, member.group, {"member_id": "stranger", "group_instance_id": instance})
@@ -168,7 +168,7 @@ def test_an_instance_leaves_under_a_wrong_member_id(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="latest", feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_leaving_before_the_sync(kafka: Kafka) -> None:
-    """A member that leaves before the leader has assigned starts a rebalance; the leader's SyncGroup is told so."""
+    """If a member leaves in CompletingRebalance, the leader's SyncGroup returns REBALANCE_IN_PROGRESS."""
     first, second = joined(kafka, 2)
     assert second.leave() == 0
     assert first.sync({first.id: b"x"}).error_code == ErrorCode.REBALANCE_IN_PROGRESS
@@ -176,7 +176,7 @@ def test_leaving_before_the_sync(kafka: Kafka) -> None:
 
 @case(LeaveGroupRequest, versions="latest", feature=FEATURE, why="GroupMetadataManager.classicGroupLeave")
 def test_leaving_ends_the_wait_for_a_member(kafka: Kafka) -> None:
-    """A rebalance that waits for a member goes on at once when that one leaves."""
+    """A rebalance that is waiting for a member completes as soon as that member leaves."""
     first, second = stable(kafka, 2)
     first.send_join()
     second.notices_rebalance()

@@ -1,4 +1,4 @@
-"""ListGroups: all groups of a broker, by state and type."""
+"""ListGroups and its state and type filters."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FEATURE = "classic groups"
 
 
 def listed(kafka: Kafka, **filters: Any) -> dict[str, Any]:
-    """Group id -> row, over all brokers."""
+    """Return the groups that all brokers list, keyed by group ID."""
     rows = {}
     for node in kafka.nodes:
         answer = kafka.ask(ListGroupsRequest(**filters), to=node)
@@ -25,7 +25,9 @@ def listed(kafka: Kafka, **filters: Any) -> dict[str, Any]:
 
 @case(ListGroupsRequest, feature=FEATURE, why="GroupMetadataManager.listGroups")
 def test_groups_are_listed(kafka: Kafka) -> None:
-    """All groups are listed with their protocol type: with members, without, and of offsets alone (no type)."""
+    """Active, empty and offsets-only groups are all listed with their protocol type, which is empty for offsets-only
+    groups.
+    """
     (member,) = stable(kafka, protocol_type="connect", protocols={"default": b""})
     types = {member.group: "connect", emptied(kafka): "consumer", lasting_group(kafka): ""}
     rows = listed(kafka)
@@ -34,13 +36,13 @@ def test_groups_are_listed(kafka: Kafka) -> None:
 
 @case(ListGroupsRequest, feature=FEATURE, why="GroupMetadataManager.listGroups")
 def test_unknown_groups_are_not_listed(kafka: Kafka) -> None:
-    """A group that nobody has joined and nobody committed to is not there."""
+    """A group with no joins and no offset commits is not listed, even after FindCoordinator."""
     assert kafka.group() not in listed(kafka)
 
 
 @case(ListGroupsRequest, versions="4+", feature=FEATURE, why="KIP-518")
 def test_states_are_told(kafka: Kafka) -> None:
-    """From v4 on each group's state is told."""
+    """From v4, each group is listed with its state."""
     (running,) = stable(kafka)
     (joining,) = joined(kafka)
     states = {running.group: "Stable", joining.group: "CompletingRebalance", emptied(kafka): "Empty"}
@@ -51,7 +53,7 @@ def test_states_are_told(kafka: Kafka) -> None:
 @case(ListGroupsRequest, versions="4+", feature=FEATURE, why="KIP-518")
 @pytest.mark.parametrize("wanted", ["Stable", "stable", "STABLE"])
 def test_one_state(kafka: Kafka, wanted: str) -> None:
-    """From v4 on groups of one state are listed on request, in any case of its letters."""
+    """From v4, states_filter selects groups by state and is case-insensitive."""
     (running,) = stable(kafka)
     empty = emptied(kafka)
     rows = listed(kafka, states_filter=[wanted])
@@ -62,7 +64,7 @@ def test_one_state(kafka: Kafka, wanted: str) -> None:
 
 @case(ListGroupsRequest, versions="4+", feature=FEATURE, why="KIP-518")
 def test_several_states(kafka: Kafka) -> None:
-    """Groups of any of several states are listed."""
+    """A states_filter with several states selects the groups that are in any of them."""
     (running,) = stable(kafka)
     (joining,) = joined(kafka)
     empty = emptied(kafka)
@@ -73,14 +75,14 @@ def test_several_states(kafka: Kafka) -> None:
 
 @case(ListGroupsRequest, versions="4+", feature=FEATURE, why="KIP-518")
 def test_an_unknown_state(kafka: Kafka) -> None:
-    """A state that does not exist is no error: nothing is listed."""
+    """An unknown state in states_filter matches no groups and is not an error."""
     lasting_group(kafka)
     assert listed(kafka, states_filter=["Sleeping"]) == {}
 
 
 @case(ListGroupsRequest, versions="5+", feature=FEATURE, why="KIP-848")
 def test_types_are_told(kafka: Kafka) -> None:
-    """From v5 on each group's type is told: classic."""
+    """From v5, a classic group is listed with group_type "classic"."""
     (member,) = stable(kafka)
     assert listed(kafka)[member.group].group_type == "classic"
 
@@ -88,7 +90,7 @@ def test_types_are_told(kafka: Kafka) -> None:
 @case(ListGroupsRequest, versions="5+", feature=FEATURE, why="KIP-848")
 @pytest.mark.parametrize("wanted", [["classic"], ["CLASSIC"], ["Classic", "Consumer"]])
 def test_one_type(kafka: Kafka, wanted: list[str]) -> None:
-    """From v5 on groups of a type are listed on request, in any case of its letters."""
+    """From v5, types_filter selects groups by type and is case-insensitive."""
     group = lasting_group(kafka)
     assert group in listed(kafka, types_filter=wanted)
 
@@ -96,14 +98,14 @@ def test_one_type(kafka: Kafka, wanted: list[str]) -> None:
 @case(ListGroupsRequest, versions="5+", feature=FEATURE, why="KIP-848")
 @pytest.mark.parametrize("wanted", ["consumer", "nonsense"])
 def test_another_type(kafka: Kafka, wanted: str) -> None:
-    """Groups of another type, or of one that does not exist, are other groups, or none."""
+    """A types_filter with a different or unknown type excludes classic groups and is not an error."""
     group = lasting_group(kafka)
     assert group not in listed(kafka, types_filter=[wanted])
 
 
 @case(ListGroupsRequest, versions="5+", feature=FEATURE, why="KIP-848")
 def test_type_and_state(kafka: Kafka) -> None:
-    """Of a state and a type both must fit."""
+    """A group must match both types_filter and states_filter to be listed."""
     group = lasting_group(kafka)
     assert group in listed(kafka, types_filter=["classic"], states_filter=["Empty"])
     assert group not in listed(kafka, types_filter=["classic"], states_filter=["Stable"])

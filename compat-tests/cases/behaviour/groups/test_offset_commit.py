@@ -1,4 +1,4 @@
-"""OffsetCommit: who may commit what, when; and what is kept of it."""
+"""OffsetCommit: member and generation validation, topic errors, and the stored fields."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LARGEST = 2**63 - 1
 
 
 def topics_request(group: str, *rows: tuple[Topic, list[tuple[int, int]]]) -> Any:
-    """A commit without a member. rows: topic, then partition and offset of each."""
+    """Build a commit without a member from (topic, [(partition, offset), ...]) pairs."""
     return OffsetCommitRequest(
         group_id=group,
         topics=[
@@ -49,18 +49,18 @@ def topics_request(group: str, *rows: tuple[Topic, list[tuple[int, int]]]) -> An
 
 
 def codes(answer: Any) -> list[list[tuple[int, int]]]:
-    """Of each topic: partition and code, by partition: answers come in any order."""
+    """Return each topic's (partition, error code) pairs, sorted because a broker may return them in any order."""
     return [
         sorted((row.partition_index, row.error_code) for row in topic.partitions) for topic in answer.topics
     ]
 
 
-# --- without a group
+# --- without group membership
 
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.validateOffsetCommit", **CASE)
 def test_a_consumer_without_group_management(kafka: Kafka) -> None:
-    """A commit with generation -1 and no member id makes a group that is Empty and has no protocol type."""
+    """A commit with generation -1 and no member ID creates an Empty group with an empty protocol type."""
     group, topic = kafka.group(), kafka.topic()
     assert commit(kafka, group, topic, 42) == 0
     assert committed(kafka, group, topic).committed_offset == 42
@@ -70,7 +70,7 @@ def test_a_consumer_without_group_management(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", **CASE)
 def test_the_last_commit_counts(kafka: Kafka) -> None:
-    """A later commit replaces an earlier one, also with a smaller offset."""
+    """A later commit replaces an earlier one, even if its offset is lower."""
     group, topic = kafka.group(), kafka.topic()
     for offset in (5, 9, 2):
         assert commit(kafka, group, topic, offset) == 0
@@ -80,7 +80,7 @@ def test_the_last_commit_counts(kafka: Kafka) -> None:
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", **CASE)
 @pytest.mark.parametrize("offset", [0, LARGEST])
 def test_any_offset(kafka: Kafka, offset: int) -> None:
-    """The offset is not looked at: 0 and the largest number are kept, whatever the partition has."""
+    """The broker stores any offset from 0 to the int64 maximum without checking it against the partition's log."""
     group, topic = kafka.group(), kafka.topic()
     assert commit(kafka, group, topic, offset) == 0
     assert committed(kafka, group, topic).committed_offset == offset
@@ -88,7 +88,7 @@ def test_any_offset(kafka: Kafka, offset: int) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.validateOffsetCommit", **CASE)
 def test_a_generation_for_a_group_that_is_not_there(kafka: Kafka, version: int) -> None:
-    """A generation for an unknown group is ILLEGAL_GENERATION, from v9 on GROUP_ID_NOT_FOUND (3.9: not yet)."""
+    """A commit with a generation to an unknown group returns ILLEGAL_GENERATION, or from v9 in 4.x GROUP_ID_NOT_FOUND."""
     group, topic = kafka.group(), kafka.topic()
     code = commit(kafka, group, topic, generation_id_or_member_epoch=0, member_id="")
     illegal, unknown = ErrorCode.ILLEGAL_GENERATION, ErrorCode.GROUP_ID_NOT_FOUND
@@ -98,7 +98,7 @@ def test_a_generation_for_a_group_that_is_not_there(kafka: Kafka, version: int) 
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.validateOffsetCommit", **CASE)
 def test_a_member_id_without_a_generation(kafka: Kafka) -> None:
-    """A member id with generation -1 is not looked at while the group has no members."""
+    """In a group without members, a commit with generation -1 succeeds regardless of its member ID."""
     group, topic = kafka.group(), kafka.topic()
     assert commit(kafka, group, topic, 3, member_id="anybody") == 0
     assert commit(kafka, group, topic, 4, member_id="anybody") == 0
@@ -107,7 +107,7 @@ def test_a_member_id_without_a_generation(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_a_group_that_lost_its_members(kafka: Kafka) -> None:
-    """A group without members takes commits with generation -1 again; with a generation it is UNKNOWN_MEMBER_ID."""
+    """After all members have left, a commit succeeds with generation -1 and returns UNKNOWN_MEMBER_ID with a generation."""
     group, topic = emptied(kafka), kafka.topic()
     assert commit(kafka, group, topic, 6) == 0
     code = commit(kafka, group, topic, 7, generation_id_or_member_epoch=2, member_id="gone")
@@ -115,12 +115,12 @@ def test_a_group_that_lost_its_members(kafka: Kafka) -> None:
     assert committed(kafka, group, topic).committed_offset == 6
 
 
-# --- by members
+# --- commits by members
 
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_commit_of_a_member(kafka: Kafka) -> None:
-    """A member of a Stable group commits with its generation and id, for any topic."""
+    """A member of a Stable group can commit offsets for any topic with its generation and member ID."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     assert member.commit(topic, 11) == 0
@@ -130,7 +130,7 @@ def test_commit_of_a_member(kafka: Kafka) -> None:
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateMember", **CASE)
 @pytest.mark.parametrize("step", [-1, 1])
 def test_commit_of_another_generation(kafka: Kafka, step: int) -> None:
-    """A generation that is past or to come is ILLEGAL_GENERATION, and nothing is kept."""
+    """A commit with an older or newer generation returns ILLEGAL_GENERATION and is not stored."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     code = member.commit(topic, generation_id_or_member_epoch=member.generation + step)
@@ -140,7 +140,7 @@ def test_commit_of_another_generation(kafka: Kafka, step: int) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateMember", **CASE)
 def test_commit_of_an_unknown_member(kafka: Kafka) -> None:
-    """A member that the group does not have is UNKNOWN_MEMBER_ID, whatever its generation."""
+    """A commit by an unknown member returns UNKNOWN_MEMBER_ID, regardless of its generation."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     assert member.commit(topic, member_id="stranger") == ErrorCode.UNKNOWN_MEMBER_ID
@@ -150,7 +150,7 @@ def test_commit_of_an_unknown_member(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_an_outsider_in_a_group_with_members(kafka: Kafka) -> None:
-    """A commit with generation -1 and no member id to a group that has members is UNKNOWN_MEMBER_ID."""
+    """A commit with generation -1 and no member ID returns UNKNOWN_MEMBER_ID if the group has members."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     assert commit(kafka, member.group, topic) == ErrorCode.UNKNOWN_MEMBER_ID
@@ -159,7 +159,7 @@ def test_an_outsider_in_a_group_with_members(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_a_member_without_its_generation(kafka: Kafka) -> None:
-    """A member that commits with generation -1 is ILLEGAL_GENERATION."""
+    """A commit with a valid member ID and generation -1 returns ILLEGAL_GENERATION."""
     (member,) = stable(kafka)
     code = member.commit(kafka.topic(), generation_id_or_member_epoch=-1)
     assert code == ErrorCode.ILLEGAL_GENERATION
@@ -167,7 +167,7 @@ def test_a_member_without_its_generation(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_commit_during_a_rebalance(kafka: Kafka) -> None:
-    """While members are to join again, a member may still commit with the generation that it has."""
+    """In PreparingRebalance, a member can still commit with its current generation."""
     first, second = stable(kafka, 2)
     topic = kafka.topic()
     first.send_join()
@@ -178,7 +178,7 @@ def test_commit_during_a_rebalance(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_commit_before_the_sync(kafka: Kafka) -> None:
-    """While the leader works out the assignment a commit is REBALANCE_IN_PROGRESS, and nothing is kept."""
+    """In CompletingRebalance, a commit returns REBALANCE_IN_PROGRESS and is not stored."""
     (member,) = joined(kafka)
     topic = kafka.topic()
     assert member.commit(topic) == ErrorCode.REBALANCE_IN_PROGRESS
@@ -187,7 +187,7 @@ def test_commit_before_the_sync(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="ClassicGroup.validateOffsetCommit", **CASE)
 def test_an_old_generation_before_the_sync(kafka: Kafka) -> None:
-    """The generation is judged before the state: an old one is ILLEGAL_GENERATION also before the sync."""
+    """In CompletingRebalance, a commit with an old generation returns ILLEGAL_GENERATION, not REBALANCE_IN_PROGRESS."""
     (member,) = joined(kafka)
     code = member.commit(kafka.topic(), generation_id_or_member_epoch=member.generation - 1)
     assert code == ErrorCode.ILLEGAL_GENERATION
@@ -196,12 +196,12 @@ def test_an_old_generation_before_the_sync(kafka: Kafka) -> None:
 @case(
     OffsetCommitRequest,
     versions="latest",
-    why="OffsetMetadataManager.commitOffset: the session begins anew",
+    why="OffsetMetadataManager.commitOffset reschedules the session timeout",
     needs=(Setting("group.min.session.timeout.ms", at_most=1000),),
     **CASE,
 )
 def test_commits_keep_the_session(kafka: Kafka) -> None:
-    """A commit counts as a heartbeat."""
+    """A commit resets the member's session timeout, as a heartbeat does."""
     topic = kafka.topic()
     (member,) = stable(kafka, session_timeout_ms=1000)
     for offset in range(8):
@@ -215,7 +215,7 @@ def test_commits_keep_the_session(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_an_unknown_topic(kafka: Kafka, version: int) -> None:
-    """An unknown topic is UNKNOWN_TOPIC_OR_PARTITION at each of its partitions; by id, from v10 on, UNKNOWN_TOPIC_ID."""
+    """Each partition of an unknown topic returns UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID from v10."""
     request = topics_request(kafka.group(), (Topic(kafka.name(), b"?" * 16, 1), [(0, 1), (7, 1)]))
     wrong = ErrorCode.UNKNOWN_TOPIC_ID if version >= 10 else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert codes(kafka.ask(request)) == [[(0, wrong), (7, wrong)]]
@@ -223,7 +223,7 @@ def test_an_unknown_topic(kafka: Kafka, version: int) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_an_unknown_partition(kafka: Kafka) -> None:
-    """A partition that the topic does not have is UNKNOWN_TOPIC_OR_PARTITION; the others are committed."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION, and the other partitions are committed."""
     group, topic = kafka.group(), kafka.topic(partitions=2)
     request = topics_request(group, (topic, [(0, 3), (2, 3), (-1, 3), (1, 4)]))
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -234,7 +234,9 @@ def test_an_unknown_partition(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_an_unknown_topic_before_the_member(kafka: Kafka, version: int) -> None:
-    """Topics are judged before the group: of a stranger's request an unknown topic is said to be unknown."""
+    """Partitions are validated before the member: an unknown one returns UNKNOWN_TOPIC_OR_PARTITION, not
+    UNKNOWN_MEMBER_ID.
+    """
     (member,) = stable(kafka)
     topic = kafka.topic()
     request = topics_request(member.group, (topic, [(0, 1), (5, 1)]))
@@ -245,7 +247,7 @@ def test_an_unknown_topic_before_the_member(kafka: Kafka, version: int) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_several_topics(kafka: Kafka, version: int) -> None:
-    """Each topic and partition of a request has its own row in the answer."""
+    """Each topic and partition in the request gets its own entry in the response."""
     group, first, second = kafka.group(), kafka.topic(partitions=2), kafka.topic()
     answer = kafka.ask(topics_request(group, (first, [(0, 1), (1, 2)]), (second, [(0, 3)])))
     found = {
@@ -259,7 +261,7 @@ def test_several_topics(kafka: Kafka, version: int) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_nothing_to_commit(kafka: Kafka) -> None:
-    """A request without topics is answered without topics, and no group comes to be."""
+    """A request with no topics gets a response with no topics and does not create the group."""
     group = kafka.group()
     assert list(kafka.ask(OffsetCommitRequest(group_id=group)).topics) == []
     assert described(kafka, group).group_state == "Dead"
@@ -267,20 +269,20 @@ def test_nothing_to_commit(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", **CASE)
 def test_the_same_partition_twice(kafka: Kafka) -> None:
-    """Of a partition that stands twice in a request the last offset counts."""
+    """If a partition appears twice in a request, the last offset wins."""
     group, topic = kafka.group(), kafka.topic()
     answer = kafka.ask(topics_request(group, (topic, [(0, 5), (0, 3)])))
     assert all(code == 0 for row in codes(answer) for _, code in row)
     assert committed(kafka, group, topic).committed_offset == 3
 
 
-# --- what is kept
+# --- stored fields
 
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetMetadataManager.commitOffset", **CASE)
 @pytest.mark.parametrize("text", ["", "at line 7", "ünïcödé ☃"])
 def test_metadata_is_kept(kafka: Kafka, text: str) -> None:
-    """The metadata is given back as it came."""
+    """OffsetFetch returns the committed metadata string unchanged."""
     group, topic = kafka.group(), kafka.topic()
     assert commit(kafka, group, topic, committed_metadata=text) == 0
     assert committed(kafka, group, topic).metadata == text
@@ -288,7 +290,7 @@ def test_metadata_is_kept(kafka: Kafka, text: str) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="OffsetAndMetadata.fromRequest", **CASE)
 def test_no_metadata(kafka: Kafka) -> None:
-    """Null metadata is kept as an empty text."""
+    """Null metadata is stored as an empty string."""
     group, topic = kafka.group(), kafka.topic()
     assert commit(kafka, group, topic, committed_metadata=None) == 0
     assert committed(kafka, group, topic).metadata == ""
@@ -302,7 +304,9 @@ def test_no_metadata(kafka: Kafka) -> None:
     **CASE,
 )
 def test_metadata_that_is_too_large(kafka: Kafka) -> None:
-    """Metadata one above offset.metadata.max.bytes is OFFSET_METADATA_TOO_LARGE, for it alone; the bound is fine."""
+    """Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for that partition only.
+    Metadata of exactly that length is accepted.
+    """
     most = int(kafka.subject.setting("offset.metadata.max.bytes") or 0)
     group, topic = kafka.group(), kafka.topic(partitions=2)
     request = topics_request(group, (topic, [(0, 1), (1, 1)]))
@@ -316,7 +320,7 @@ def test_metadata_that_is_too_large(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="6+", why="KIP-320", **CASE)
 def test_the_leader_epoch_is_kept(kafka: Kafka) -> None:
-    """From v6 on the leader epoch of the last record is kept, whatever it is; by default none."""
+    """From v6, the broker stores committed_leader_epoch without validating it. The default is -1."""
     group, topic = kafka.group(), kafka.topic(partitions=2)
     assert commit(kafka, group, topic, partition=0, committed_leader_epoch=77) == 0
     assert commit(kafka, group, topic, partition=1) == 0
@@ -332,7 +336,7 @@ def test_the_leader_epoch_is_kept(kafka: Kafka) -> None:
     **CASE,
 )
 def test_a_retention_of_ones_own(kafka: Kafka) -> None:
-    """v2 to v4 give a retention: after it the offset is gone, and so is a group that has nothing else."""
+    """In v2 to v4, an offset expires after retention_time_ms, and a group with no other offsets or members is removed."""
     group, topic = kafka.group(), kafka.topic(partitions=2)
     assert commit(kafka, group, topic, 1, partition=0, retention_time_ms=1) == 0
     assert eventually(lambda: described(kafka, group).group_state == "Dead", every_s=0.1)
@@ -342,11 +346,11 @@ def test_a_retention_of_ones_own(kafka: Kafka) -> None:
 @case(
     OffsetCommitRequest,
     versions="1+",
-    why="KafkaApis.handleDeleteTopicsRequest; GroupCoordinator.onPartitionsDeleted",
+    why="GroupCoordinatorService.commitOffsets",
     **CASE,
 )
 def test_an_empty_group_id(kafka: Kafka) -> None:
-    """An empty group id is fine for a consumer without group management: clients of old use it."""
+    """An empty group ID is accepted for commits without group membership, because old clients use it."""
     topic = kafka.topic()
     request = commit_request("", topic, 4)
     assert eventually(lambda: kafka.ask(request).topics[0].partitions[0].error_code == 0)
@@ -355,6 +359,6 @@ def test_an_empty_group_id(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="GroupCoordinatorService.isGroupIdNotEmpty", **CASE)
 def test_an_empty_group_id_with_a_generation(kafka: Kafka) -> None:
-    """An empty group id with a generation is refused: nobody can be a member of it."""
+    """A commit with an empty group ID and a generation returns an error, because that group cannot have members."""
     member = Member(kafka, "", id="me")
     assert member.commit(kafka.topic(), generation_id_or_member_epoch=1) != 0

@@ -1,4 +1,4 @@
-"""OffsetDelete (KIP-496): a group forgets offsets of topics that it does not read."""
+"""OffsetDelete (KIP-496): deleting the offsets of topics that a group does not subscribe to."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CASE: dict[str, Any] = {"feature": "committed offsets", "also": (OffsetCommitReq
 
 
 def delete(kafka: Kafka, group: str, *rows: tuple[str, list[int]]) -> tuple[int, dict[str, dict[int, int]]]:
-    """Code of the request, and topic -> partition -> code."""
+    """Return the top-level error code and the error codes by topic and partition."""
     topics = [
         OffsetDeleteRequestTopic(
             name=name, partitions=[OffsetDeleteRequestPartition(partition_index=index) for index in indexes]
@@ -43,7 +43,7 @@ def delete(kafka: Kafka, group: str, *rows: tuple[str, list[int]]) -> tuple[int,
 
 @case(OffsetDeleteRequest, why="KIP-496; OffsetMetadataManager.deleteOffsets", **CASE)
 def test_offsets_are_deleted(kafka: Kafka) -> None:
-    """Of a group without members the offsets named go, the others stay; a partition without a commit is fine too."""
+    """In an empty group, only the requested offsets are deleted. A partition without a committed offset is not an error."""
     group, topic = lasting_group(kafka), kafka.topic(partitions=3)
     commit(kafka, group, topic, 1, partition=0)
     commit(kafka, group, topic, 2, partition=1)
@@ -54,14 +54,14 @@ def test_offsets_are_deleted(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="OffsetMetadataManager.validateOffsetDelete", **CASE)
 def test_an_unknown_group(kafka: Kafka) -> None:
-    """An unknown group is GROUP_ID_NOT_FOUND, of the request, and no topic is answered."""
+    """An unknown group returns a top-level GROUP_ID_NOT_FOUND and no topics."""
     topic = kafka.topic()
     assert delete(kafka, kafka.group(), (topic.name, [0])) == (ErrorCode.GROUP_ID_NOT_FOUND, {})
 
 
 @case(OffsetDeleteRequest, why="GroupCoordinatorService.deleteOffsets", **CASE)
 def test_an_empty_group_id(kafka: Kafka) -> None:
-    """An empty group id is INVALID_GROUP_ID, also when something was committed under it."""
+    """An empty group ID returns INVALID_GROUP_ID, even if offsets were committed with it."""
     topic = kafka.topic()
     commit(kafka, "", topic)
     assert delete(kafka, "", (topic.name, [0])) == (ErrorCode.INVALID_GROUP_ID, {})
@@ -69,7 +69,7 @@ def test_an_empty_group_id(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="KafkaApis.handleOffsetDeleteRequest", **CASE)
 def test_an_unknown_topic(kafka: Kafka) -> None:
-    """A topic or partition that does not exist is UNKNOWN_TOPIC_OR_PARTITION; the others are deleted."""
+    """An unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION, and the other offsets are deleted."""
     group, topic, missing = lasting_group(kafka), kafka.topic(), kafka.name("topic")
     commit(kafka, group, topic)
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -80,7 +80,7 @@ def test_an_unknown_topic(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="ClassicGroup.isSubscribedToTopic", **CASE)
 def test_a_topic_that_is_read(kafka: Kafka) -> None:
-    """A topic that a member reads is GROUP_SUBSCRIBED_TO_TOPIC; another one is deleted although the group has members."""
+    """A topic that a member subscribes to returns GROUP_SUBSCRIBED_TO_TOPIC. The offsets of other topics are deleted."""
     read, other = kafka.topic(), kafka.topic()
     (member,) = stable(kafka, protocols={"range": subscription(read.name)})
     member.commit(read, 1)
@@ -93,7 +93,7 @@ def test_a_topic_that_is_read(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="ClassicGroup.validateOffsetDelete", **CASE)
 def test_a_group_that_is_not_of_consumers(kafka: Kafka) -> None:
-    """A group with members of another protocol type than "consumer" is NON_EMPTY_GROUP, of the request."""
+    """A group with members whose protocol type is not "consumer" returns a top-level NON_EMPTY_GROUP."""
     topic = kafka.topic()
     (member,) = stable(kafka, protocol_type="connect", protocols={"default": b""})
     assert delete(kafka, member.group, (topic.name, [0])) == (ErrorCode.NON_EMPTY_GROUP, {})
@@ -101,7 +101,7 @@ def test_a_group_that_is_not_of_consumers(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="ClassicGroup.computeSubscribedTopics", **CASE)
 def test_a_subscription_that_nobody_understands(kafka: Kafka) -> None:
-    """Of consumers whose metadata cannot be read every topic counts as read."""
+    """If a consumer's subscription cannot be parsed, every topic returns GROUP_SUBSCRIBED_TO_TOPIC."""
     topic = kafka.topic()
     (member,) = stable(kafka, protocols={"range": b"?"})
     member.commit(topic)
@@ -111,7 +111,7 @@ def test_a_subscription_that_nobody_understands(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="ClassicGroup.computeSubscribedTopics", **CASE)
 def test_nobody_reads_any_more(kafka: Kafka) -> None:
-    """When the last member has left, no topic counts as read."""
+    """After the last member leaves, the offsets of its subscribed topics can be deleted."""
     topic = kafka.topic()
     (member,) = stable(kafka, protocols={"range": subscription(topic.name)})
     member.commit(topic)
@@ -122,14 +122,14 @@ def test_nobody_reads_any_more(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, why="OffsetMetadataManager.deleteOffsets", **CASE)
 def test_nothing_to_delete(kafka: Kafka) -> None:
-    """A request without topics is answered without topics; the group's existence is checked all the same."""
+    """A request with no topics succeeds for an existing group and returns GROUP_ID_NOT_FOUND for an unknown one."""
     assert delete(kafka, emptied(kafka)) == (0, {})
     assert delete(kafka, kafka.group()) == (ErrorCode.GROUP_ID_NOT_FOUND, {})
 
 
 @case(OffsetDeleteRequest, why="OffsetMetadataManager.deleteOffsets", **CASE)
 def test_the_group_stays(kafka: Kafka) -> None:
-    """Deleting offsets leaves the group of a classic consumer as it is."""
+    """Deleting offsets does not delete the group."""
     topic = kafka.topic()
     group = emptied(kafka)
     commit(kafka, group, topic)

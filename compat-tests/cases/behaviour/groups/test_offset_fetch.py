@@ -1,4 +1,4 @@
-"""OffsetFetch: what groups have committed."""
+"""OffsetFetch for single and multiple groups."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def key(topic: Topic, version: int) -> Any:
 
 
 def offsets(topics: Any, version: int) -> dict[Any, dict[int, int]]:
-    """topic (name or id) -> partition -> offset."""
+    """Return the committed offsets by topic (name, or ID from v10) and partition."""
     return {
         (bytes(row.topic_id) if version >= BY_ID else row.name): {
             each.partition_index: each.committed_offset for each in row.partitions
@@ -44,7 +44,7 @@ def offsets(topics: Any, version: int) -> dict[Any, dict[int, int]]:
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_what_was_committed(kafka: Kafka, version: int) -> None:
-    """Offset and metadata are given back; of a partition without a commit offset -1, metadata empty, and no error."""
+    """OffsetFetch returns the committed offset and metadata, or offset -1, empty metadata and no error if there is none."""
     group, topic = kafka.group(), kafka.topic(partitions=2)
     commit(kafka, group, topic, 42, partition=1, committed_metadata="here")
     code, (row,) = fetched(kafka, group, {topic: [1, 0]})
@@ -55,7 +55,7 @@ def test_what_was_committed(kafka: Kafka, version: int) -> None:
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_an_unknown_group(kafka: Kafka, version: int) -> None:
-    """An unknown group has committed nothing: offset -1 and no error; no group comes to be."""
+    """An unknown group returns offset -1 with no error and is not created."""
     group, topic = kafka.group(), kafka.topic()
     code, topics = fetched(kafka, group, {topic: [0]})
     assert (code, offsets(topics, version)) == (0, {key(topic, version): {0: -1}})
@@ -64,7 +64,7 @@ def test_an_unknown_group(kafka: Kafka, version: int) -> None:
 
 @case(OffsetFetchRequest, versions="1-9", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_an_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist has no offset: -1 and no error, as for any partition number."""
+    """An unknown topic name returns offset -1 with no error for any partition index."""
     group, topic = kafka.group(), Topic(kafka.name(), bytes(16), 1)
     code, (row,) = fetched(kafka, group, {topic: [0, 99, -1]})
     assert code == 0
@@ -73,7 +73,7 @@ def test_an_unknown_topic(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="10+", why="KIP-848; KafkaApis.fetchOffsets", **CASE)
 def test_an_unknown_topic_id(kafka: Kafka) -> None:
-    """From v10 on an unknown topic id is UNKNOWN_TOPIC_ID at each of its partitions, with offset -1."""
+    """From v10, each partition of an unknown topic ID returns UNKNOWN_TOPIC_ID with offset -1."""
     _, (row,) = fetched(kafka, kafka.group(), {Topic("", b"?" * 16, 1): [0, 5]})
     assert bytes(row.topic_id) == b"?" * 16
     found = [(p.partition_index, p.committed_offset, p.error_code) for p in row.partitions]
@@ -82,7 +82,7 @@ def test_an_unknown_topic_id(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="2+", why="OffsetMetadataManager.fetchAllOffsets", **CASE)
 def test_all_topics(kafka: Kafka, version: int) -> None:
-    """From v2 on null topics ask for all that the group has committed, and for nothing else."""
+    """From v2, a null topic list returns exactly the partitions for which the group has committed offsets."""
     group, first, second = kafka.group(), kafka.topic(partitions=3), kafka.topic()
     commit(kafka, group, first, 1, partition=0)
     commit(kafka, group, first, 2, partition=2)
@@ -94,14 +94,14 @@ def test_all_topics(kafka: Kafka, version: int) -> None:
 
 @case(OffsetFetchRequest, versions="2+", why="OffsetMetadataManager.fetchAllOffsets", **CASE)
 def test_all_topics_of_an_unknown_group(kafka: Kafka) -> None:
-    """All topics of an unknown group are none, without an error."""
+    """A null topic list for an unknown group returns no topics and no error."""
     code, topics = fetched(kafka, kafka.group(), None)
     assert (code, list(topics)) == (0, [])
 
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_no_topics(kafka: Kafka) -> None:
-    """An empty list of topics asks for nothing, unlike a null one."""
+    """An empty topic list, unlike a null one, returns no topics."""
     group, topic = kafka.group(), kafka.topic()
     commit(kafka, group, topic)
     code, topics = fetched(kafka, group, {})
@@ -110,7 +110,7 @@ def test_no_topics(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_a_group_with_members_is_open_to_all(kafka: Kafka) -> None:
-    """Offsets of a group with members are told to anybody."""
+    """A client can fetch the offsets of an active group without being a member."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     member.commit(topic, 5)
@@ -119,7 +119,7 @@ def test_a_group_with_members_is_open_to_all(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_offsets_outlive_the_members(kafka: Kafka) -> None:
-    """When all members have left, their offsets are there still."""
+    """Committed offsets remain after all members have left the group."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     member.commit(topic, 5)
@@ -129,14 +129,14 @@ def test_offsets_outlive_the_members(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="5+", why="KIP-320", **CASE)
 def test_no_leader_epoch(kafka: Kafka) -> None:
-    """From v5 on the leader epoch is told: -1 where nothing was committed."""
+    """From v5, a partition without a committed offset has committed_leader_epoch -1."""
     row = committed(kafka, kafka.group(), kafka.topic())
     assert (row.committed_offset, row.committed_leader_epoch) == (-1, -1)
 
 
 @case(OffsetFetchRequest, versions="7+", why="KIP-447", **CASE)
 def test_require_stable(kafka: Kafka) -> None:
-    """From v7 on a client may want only offsets that no open transaction can change: without one all are told."""
+    """From v7, require_stable returns the committed offsets if no transactional commit is pending."""
     group, topic = kafka.group(), kafka.topic()
     commit(kafka, group, topic, 9)
     code, (row,) = fetched(kafka, group, {topic: [0]}, require_stable=True)
@@ -145,7 +145,7 @@ def test_require_stable(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="8+", why="KIP-709", **CASE)
 def test_several_groups(kafka: Kafka, version: int) -> None:
-    """From v8 on one request asks for several groups; each has its own answer, also one that nobody knows."""
+    """From v8, each group in the request gets its own result, including an unknown group."""
     topic, groups = kafka.topic(), [kafka.group() for _ in range(3)]
     for number, group in enumerate(groups[:2]):
         commit(kafka, group, topic, number)
@@ -163,7 +163,7 @@ def test_several_groups(kafka: Kafka, version: int) -> None:
 
 @case(OffsetFetchRequest, versions="8+", why="KIP-709", **CASE)
 def test_the_same_group_twice(kafka: Kafka) -> None:
-    """A group that is asked for twice is answered twice."""
+    """A group that appears twice in the request gets two results."""
     group, topic = kafka.group(), kafka.topic()
     commit(kafka, group, topic, 7)
     asked = fetch_request(group, {topic: [0]}).groups[0]
@@ -173,7 +173,7 @@ def test_the_same_group_twice(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="9+", why="KIP-848; ClassicGroup.validateOffsetFetch", **CASE)
 def test_classic_groups_do_not_look_at_members(kafka: Kafka) -> None:
-    """In a classic group member id and epoch are not looked at."""
+    """For a classic group, OffsetFetch ignores the member ID and member epoch."""
     group, topic = emptied(kafka), kafka.topic()
     commit(kafka, group, topic, 6)
     code, (row,) = fetched(kafka, group, {topic: [0]}, member_id="stranger", member_epoch=77)
@@ -182,7 +182,7 @@ def test_classic_groups_do_not_look_at_members(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="1+", why="OffsetMetadataManager.fetchOffsets", **CASE)
 def test_the_same_partition_twice(kafka: Kafka, version: int) -> None:
-    """A partition that is asked for twice is told with its offset."""
+    """A partition that appears twice in the request is returned with its committed offset."""
     group, topic = kafka.group(), kafka.topic()
     commit(kafka, group, topic, 7)
     _, topics = fetched(kafka, group, {topic: [0, 0]})
@@ -197,7 +197,7 @@ def test_the_same_partition_twice(kafka: Kafka, version: int) -> None:
     also=(OffsetCommitRequest, DeleteTopicsRequest),
 )
 def test_a_deleted_topic_takes_its_offsets_along(kafka: Kafka, version: int) -> None:
-    """When a topic is deleted its offsets go, in all groups; offsets of other topics stay."""
+    """Deleting a topic deletes its committed offsets and keeps those of other topics."""
     group, gone, kept = kafka.group(), kafka.topic(), kafka.topic()
     commit(kafka, group, gone, 1)
     commit(kafka, group, kept, 2)
@@ -216,7 +216,7 @@ def test_a_deleted_topic_takes_its_offsets_along(kafka: Kafka, version: int) -> 
     also=(OffsetCommitRequest, DeleteTopicsRequest),
 )
 def test_a_topic_of_the_same_name_begins_anew(kafka: Kafka) -> None:
-    """A topic that was deleted and made again has no offsets of its predecessor."""
+    """A topic that is deleted and recreated has no committed offsets."""
     group, topic = kafka.group(), kafka.topic()
     commit(kafka, group, topic, 5)
     state = DeleteTopicState(name=topic.name)
@@ -228,7 +228,7 @@ def test_a_topic_of_the_same_name_begins_anew(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="8-9", why="OffsetFetchRequestTopics", **CASE)
 def test_names_in_the_order_asked(kafka: Kafka) -> None:
-    """Topics and partitions come in the order asked."""
+    """The response lists topics and partitions in request order."""
     group, first, second = kafka.group(), kafka.topic(partitions=3), kafka.topic()
     rows = [
         OffsetFetchRequestTopics(name=topic.name, partition_indexes=indexes)

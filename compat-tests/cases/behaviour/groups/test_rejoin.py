@@ -1,4 +1,4 @@
-"""Members that join again: with news, without, at the wrong moment, in the place of others."""
+"""JoinGroup on a live classic group: which joins and rejoins trigger a rebalance."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NEWS = {"range": subscription("any", "other")}
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinExistingMember")
 def test_a_follower_without_news(kafka: Kafka) -> None:
-    """In a Stable group a follower that joins again with the same metadata gets the same generation; nobody is disturbed."""
+    """In a Stable group, a follower that rejoins with unchanged metadata gets the current generation without a rebalance."""
     first, second = stable(kafka, 2)
     answer = second.join()
     assert (answer.error_code, answer.generation_id, answer.leader) == (0, 2, first.id)
@@ -31,7 +31,7 @@ def test_a_follower_without_news(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinExistingMember")
 def test_a_follower_with_news(kafka: Kafka) -> None:
-    """A follower that joins again with other metadata makes the group rebalance, and the leader sees the news."""
+    """A follower that rejoins with changed metadata triggers a rebalance, and the leader receives the new metadata."""
     first, second = stable(kafka, 2)
     second.protocols = NEWS
     second.send_join()
@@ -43,7 +43,7 @@ def test_a_follower_with_news(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinExistingMember")
 def test_a_leader_without_news(kafka: Kafka) -> None:
-    """A leader that joins again makes the group rebalance, also without news: it may have seen new partitions."""
+    """A leader that rejoins triggers a rebalance even with unchanged metadata, because it may have seen new partitions."""
     first, second = stable(kafka, 2)
     first.send_join()
     assert second.notices_rebalance()
@@ -53,7 +53,7 @@ def test_a_leader_without_news(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinExistingMember")
 def test_the_answer_is_asked_for_again(kafka: Kafka) -> None:
-    """Before the assignment is there, a JoinGroup with the same metadata gets the answer of this generation once more."""
+    """In CompletingRebalance, rejoining with unchanged metadata returns the current generation's response again."""
     first, second = joined(kafka, 2)
     leader = first.join()
     assert (leader.error_code, leader.generation_id, len(leader.members)) == (0, 2, 2)
@@ -63,7 +63,7 @@ def test_the_answer_is_asked_for_again(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinExistingMember")
 def test_news_before_the_sync(kafka: Kafka) -> None:
-    """Before the assignment is there, a JoinGroup with other metadata begins the next rebalance."""
+    """In CompletingRebalance, rejoining with changed metadata starts a new rebalance."""
     first, second = joined(kafka, 2)
     second.protocols = NEWS
     second.send_join()
@@ -73,7 +73,7 @@ def test_news_before_the_sync(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinNewDynamicMember")
 def test_a_newcomer_in_a_stable_group(kafka: Kafka) -> None:
-    """A new member makes a Stable group rebalance; the old leader still leads."""
+    """A new member triggers a rebalance of a Stable group, and the leader does not change."""
     (first,) = stable(kafka)
     second = Member(kafka, first.group)
     second.send_join()
@@ -84,7 +84,9 @@ def test_a_newcomer_in_a_stable_group(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinNewDynamicMember")
 def test_a_newcomer_before_the_sync(kafka: Kafka) -> None:
-    """A new member makes a group rebalance whose assignment is not there yet; that generation is never assigned."""
+    """In CompletingRebalance, a new member starts a new rebalance, and the leader's SyncGroup returns
+    REBALANCE_IN_PROGRESS.
+    """
     (first,) = joined(kafka)
     second = Member(kafka, first.group)
     second.send_join()
@@ -95,7 +97,7 @@ def test_a_newcomer_before_the_sync(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="1+", feature=FEATURE, why="ClassicGroup.maybeElectNewJoinedLeader")
 def test_a_leader_that_is_late(kafka: Kafka) -> None:
-    """A leader that does not join again in time is out, and another member leads."""
+    """A leader that does not rejoin within the rebalance timeout is removed, and another member becomes the leader."""
     first, second = stable(kafka, 2, rebalance_timeout_ms=HURRIED_MS)
     second.protocols = NEWS
     answer = second.join()
@@ -111,7 +113,7 @@ def test_a_leader_that_is_late(kafka: Kafka) -> None:
     why="GroupMetadataManager.classicGroupJoinExistingMember",
 )
 def test_a_member_changes_its_protocols(kafka: Kafka) -> None:
-    """What a member offers anew counts at once: another protocol wins when all have moved to it, as in a rolling upgrade."""
+    """The group switches to a new preferred protocol once all members have rejoined with it, as in a rolling upgrade."""
     both = {"cooperative-sticky": subscription("any"), "range": subscription("any")}
     first, second = stable(kafka, 2)
     for member in (first, second):
@@ -123,7 +125,7 @@ def test_a_member_changes_its_protocols(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="ClassicGroup.rebalanceTimeoutMs")
 def test_the_longest_rebalance_timeout_counts(kafka: Kafka) -> None:
-    """A rebalance waits for the longest of its members' rebalance timeouts."""
+    """A rebalance uses the largest rebalance timeout of the group's members."""
     (first,) = stable(kafka, rebalance_timeout_ms=100)
     second = Member(kafka, first.group, rebalance_timeout_ms=20_000)
     second.send_join()
@@ -138,7 +140,7 @@ def test_the_longest_rebalance_timeout_counts(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="ClassicGroupMember.memberId")
 def test_the_member_id_is_kept(kafka: Kafka) -> None:
-    """A member keeps its id over all rebalances."""
+    """A member keeps its member ID across rebalances."""
     first, second = joined(kafka, 2)
     before = (first.id, second.id)
     first.protocols = NEWS
@@ -152,7 +154,7 @@ def test_the_member_id_is_kept(kafka: Kafka) -> None:
     JoinGroupRequest, versions="latest", feature=FEATURE, why="GroupMetadataManager.classicGroupJoinNewMember"
 )
 def test_an_empty_client_id(kafka: Kafka) -> None:
-    """A member without a client id gets an id all the same, and joins."""
+    """A member with an empty client ID gets a member ID and can join."""
     member = Member(kafka, lasting_group(kafka))
     answer = member.connection.ask(member.join_request(), client_id="")
     assert answer.error_code == ErrorCode.MEMBER_ID_REQUIRED

@@ -1,4 +1,4 @@
-"""ShareFetch and ShareAcknowledge (KIP-932): records are handed out, answered for, and handed out again."""
+"""ShareFetch and ShareAcknowledge (KIP-932): record acquisition, acknowledgement, redelivery and share sessions."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SESSIONS = "KIP-932; SharePartitionManager.newContext"
 
 
 def filled(kafka: Kafka, *values: bytes) -> Topic:
-    """A topic with these records, each in a batch of its own."""
+    """Create a topic with one batch per value."""
     topic = kafka.topic()
     for value in values or (b"a", b"b", b"c"):
         assert kafka.produce(topic, value).error_code == 0
@@ -47,7 +47,7 @@ def filled(kafka: Kafka, *values: bytes) -> Topic:
 
 
 def refusal(answer: Any) -> int:
-    """The partition's code in an answer to ShareAcknowledge."""
+    """Return the partition's error code from a ShareAcknowledge response."""
     assert answer.error_code == 0
     return int(partition_of(answer).error_code)
 
@@ -58,7 +58,7 @@ def offsets(row: Any) -> list[int]:
 
 @case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
 def test_records_are_acquired(kafka: Kafka) -> None:
-    """A member is given records, told which ones are its own, for the first time, and for how long."""
+    """ShareFetch returns the records, the acquired offset ranges with delivery count 1, and the acquisition lock timeout."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     row = member.take(topic)
@@ -70,7 +70,7 @@ def test_records_are_acquired(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
 def test_others_do_not_get_them(kafka: Kafka) -> None:
-    """What a member has acquired is not given to another one, nor to itself again; later records are."""
+    """Acquired records are not delivered again to any member of the group, but later records are delivered."""
     topic = filled(kafka)
     first = sharing(kafka, topic)
     second = sharing(kafka, topic, group=first.group)
@@ -84,7 +84,7 @@ def test_others_do_not_get_them(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
 def test_groups_do_not_share(kafka: Kafka) -> None:
-    """Each group gets all records."""
+    """Each share group receives all records, independently of other groups."""
     topic = filled(kafka)
     assert offsets(sharing(kafka, topic).take(topic)) == [0, 1, 2]
     assert offsets(sharing(kafka, topic).take(topic)) == [0, 1, 2]
@@ -92,7 +92,7 @@ def test_groups_do_not_share(kafka: Kafka) -> None:
 
 @case(ShareAcknowledgeRequest, versions="1+", why=WHY, **CASE)
 def test_released_records_come_again(kafka: Kafka) -> None:
-    """A record that is released comes again, to whoever asks, with a delivery count one higher."""
+    """A released record is redelivered to any member, with its delivery count increased by 1."""
     topic = filled(kafka)
     first = sharing(kafka, topic)
     second = sharing(kafka, topic, group=first.group)
@@ -106,7 +106,7 @@ def test_released_records_come_again(kafka: Kafka) -> None:
 @case(ShareAcknowledgeRequest, versions="1+", why=WHY, **CASE)
 @pytest.mark.parametrize("kind", [ACCEPT, REJECT])
 def test_records_that_are_done_with(kafka: Kafka, kind: int) -> None:
-    """A record that is accepted or rejected does not come again; one that was released beside it does."""
+    """Accepted and rejected records are not redelivered, but a record released in the same request is."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -116,7 +116,7 @@ def test_records_that_are_done_with(kafka: Kafka, kind: int) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
 def test_a_fetch_that_acknowledges(kafka: Kafka) -> None:
-    """A ShareFetch may acknowledge what the one before gave, and has the result of it."""
+    """A ShareFetch can acknowledge previously acquired records and returns the result in acknowledge_error_code."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -127,7 +127,7 @@ def test_a_fetch_that_acknowledges(kafka: Kafka) -> None:
 
 @case(ShareAcknowledgeRequest, versions="1+", why=WHY, **CASE)
 def test_one_type_each(kafka: Kafka) -> None:
-    """A range may have one acknowledgement type for all its records, or one for each."""
+    """An acknowledgement batch can have a separate acknowledgement type for each offset."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -137,7 +137,7 @@ def test_one_type_each(kafka: Kafka) -> None:
 
 @case(ShareAcknowledgeRequest, versions="1+", why="KIP-932: INVALID_RECORD_STATE", **CASE)
 def test_records_of_others(kafka: Kafka) -> None:
-    """A member that acknowledges what another one has acquired is INVALID_RECORD_STATE, of the partition."""
+    """Acknowledging records that another member acquired returns INVALID_RECORD_STATE for the partition."""
     topic = filled(kafka)
     first = sharing(kafka, topic)
     second = sharing(kafka, topic, group=first.group)
@@ -157,7 +157,9 @@ def test_records_of_others(kafka: Kafka) -> None:
     "rows", [[(0, 0, 9)], [(0, 0, -1)], [(2, 0, ACCEPT)]], ids=["type", "negative", "order"]
 )
 def test_acknowledgements_without_sense(kafka: Kafka, rows: list[tuple[int, int, int]]) -> None:
-    """An unknown type, or a range that ends before it begins, is INVALID_REQUEST, of the partition."""
+    """An unknown acknowledgement type, or a last offset below the first offset, returns INVALID_REQUEST for the
+    partition.
+    """
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -167,7 +169,7 @@ def test_acknowledgements_without_sense(kafka: Kafka, rows: list[tuple[int, int,
 
 @case(ShareAcknowledgeRequest, versions="2+", why="KIP-1222", **CASE)
 def test_a_lock_is_renewed(kafka: Kafka) -> None:
-    """From v2 on a lock is renewed by acknowledgement type 4, in a request that says so; else it is INVALID_REQUEST."""
+    """From v2, acknowledgement type 4 (RENEW) succeeds if is_renew_ack is set and returns INVALID_REQUEST otherwise."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -178,7 +180,9 @@ def test_a_lock_is_renewed(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="KIP-932: share.record.lock.duration.ms", **SHORT_LOCKS)
 def test_locks_expire(kafka: Kafka) -> None:
-    """What is not acknowledged in time comes again, to another member, with a higher count; the first one has lost it."""
+    """When an acquisition lock expires, the records are redelivered with a higher delivery count, and a late
+    acknowledgement returns INVALID_RECORD_STATE.
+    """
     topic = filled(kafka)
     first = sharing(kafka, topic, group=share_group(kafka, record_lock_duration_ms=1000))
     second = sharing(kafka, topic, group=first.group)
@@ -196,7 +200,7 @@ def test_locks_expire(kafka: Kafka) -> None:
     **CASE | {"needs": (*SHARE_GROUPS, Setting("group.share.delivery.count.limit", at_most=10))},
 )
 def test_a_record_is_given_up(kafka: Kafka) -> None:
-    """A record that was handed out group.share.delivery.count.limit times and released is not handed out any more."""
+    """A record that was delivered and released group.share.delivery.count.limit times is not delivered again."""
     limit = int(kafka.subject.setting("group.share.delivery.count.limit") or 0)
     topic = filled(kafka, b"poison", b"good")
     member = sharing(kafka, topic)
@@ -211,7 +215,7 @@ def test_a_record_is_given_up(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="KIP-932: share.auto.offset.reset", **CASE)
 def test_a_group_begins_at_the_end(kafka: Kafka) -> None:
-    """By default a group begins with what comes after it was made."""
+    """By default, a share group starts at the log end offset and receives only records that are produced later."""
     topic = filled(kafka)
     member = sharing(kafka, topic, group=kafka.group())
 
@@ -226,7 +230,7 @@ def test_a_group_begins_at_the_end(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="2+", why="KIP-1206: share_acquire_mode", **CASE)
 def test_a_strict_limit(kafka: Kafka) -> None:
-    """From v2 on a member may want no more than max_records records, also from the middle of a batch."""
+    """From v2, share_acquire_mode 1 acquires at most max_records records, even if that splits a batch."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     member = sharing(kafka, topic)
@@ -236,7 +240,7 @@ def test_a_strict_limit(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=WHY, **CASE)
 def test_a_batch_is_given_whole(kafka: Kafka) -> None:
-    """max_records is no strict limit: a batch is given whole."""
+    """By default, max_records is a soft limit, and the member acquires entire batches."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     assert offsets(sharing(kafka, topic).take(topic, max_records=1)) == [0, 1, 2]
@@ -244,7 +248,7 @@ def test_a_batch_is_given_whole(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="KafkaApis.handleShareFetchRequest", **CASE)
 def test_a_partition_that_is_not_there(kafka: Kafka) -> None:
-    """A partition that the topic does not have is UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION."""
     topic = filled(kafka)
     row = partition_of(sharing(kafka, topic).fetch(topic, partition=7))
     assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -252,7 +256,7 @@ def test_a_partition_that_is_not_there(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="DelayedShareFetch", **CASE)
 def test_a_fetch_waits_for_records(kafka: Kafka) -> None:
-    """A fetch that finds nothing waits for max_wait_ms, and is answered as soon as a record comes."""
+    """A ShareFetch with no available records waits up to max_wait_ms and returns as soon as a record is produced."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)
@@ -270,7 +274,7 @@ def test_a_fetch_waits_for_records(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=SESSIONS, **CASE)
 def test_a_session_that_is_not_there(kafka: Kafka) -> None:
-    """A session epoch above 0, or -1, without a session is SHARE_SESSION_NOT_FOUND."""
+    """A session epoch other than 0 returns SHARE_SESSION_NOT_FOUND if the member has no share session."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     for epoch in (1, CLOSE):
@@ -280,7 +284,7 @@ def test_a_session_that_is_not_there(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why=SESSIONS, **CASE)
 def test_a_wrong_session_epoch(kafka: Kafka) -> None:
-    """The epoch must be the next one: else it is INVALID_SHARE_SESSION_EPOCH, and the session goes on."""
+    """An unexpected session epoch returns INVALID_SHARE_SESSION_EPOCH, and the session stays valid."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.fetch(topic)
@@ -290,7 +294,9 @@ def test_a_wrong_session_epoch(kafka: Kafka) -> None:
 
 @case(ShareAcknowledgeRequest, versions="1+", why=SESSIONS, **CASE)
 def test_an_acknowledgement_opens_no_session(kafka: Kafka) -> None:
-    """ShareAcknowledge with epoch 0 is INVALID_SHARE_SESSION_EPOCH; with another one SHARE_SESSION_NOT_FOUND."""
+    """ShareAcknowledge cannot open a session: epoch 0 returns INVALID_SHARE_SESSION_EPOCH, and epoch 1 without a
+    session returns SHARE_SESSION_NOT_FOUND.
+    """
     topic = filled(kafka)
     member = sharing(kafka, topic)
     wrong = member.acknowledge(topic, (0, 0, ACCEPT), share_session_epoch=OPEN)
@@ -301,7 +307,7 @@ def test_an_acknowledgement_opens_no_session(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="SharePartitionManager.newContext", **CASE)
 def test_the_first_fetch_acknowledges_nothing(kafka: Kafka) -> None:
-    """Acknowledgements in the request that opens a session are INVALID_REQUEST."""
+    """A ShareFetch that opens a session returns INVALID_REQUEST if it contains acknowledgements."""
     topic = filled(kafka)
     answer = sharing(kafka, topic).fetch(topic, (0, 0, ACCEPT))
     assert answer.error_code == ErrorCode.INVALID_REQUEST
@@ -309,7 +315,7 @@ def test_the_first_fetch_acknowledges_nothing(kafka: Kafka) -> None:
 
 @case(ShareFetchRequest, versions="1+", why="SharePartitionManager.releaseSession", **CASE)
 def test_the_end_of_a_session(kafka: Kafka) -> None:
-    """Epoch -1 ends the session: what the member had acquired and not acknowledged comes again at once."""
+    """Session epoch -1 closes the session and releases the member's unacknowledged records for redelivery."""
     topic = filled(kafka)
     first = sharing(kafka, topic)
     second = sharing(kafka, topic, group=first.group)
@@ -326,7 +332,7 @@ def test_the_end_of_a_session(kafka: Kafka) -> None:
 )
 @pytest.mark.parametrize("missing", ["group_id", "member_id"])
 def test_ids_must_be_there(kafka: Kafka, api: Any, missing: str) -> None:
-    """Null for the group or member id is INVALID_REQUEST."""
+    """A null group ID or member ID returns INVALID_REQUEST."""
     topic = filled(kafka)
     member = ShareMember(kafka, kafka.group(), topic)
     ask = member.fetch if api is ShareFetchRequest else member.acknowledge

@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat and ShareGroupDescribe (KIP-932): members that share partitions."""
+"""Share group membership (KIP-932): ShareGroupHeartbeat, ShareGroupDescribe and the other group APIs."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ INVALID = ErrorCode.INVALID_REQUEST
 
 @case(ShareGroupHeartbeatRequest, versions="1+", why=WHY, **CASE)
 def test_the_first_member(kafka: Kafka) -> None:
-    """The first heartbeat gets a positive epoch and the interval; the partitions come as soon as they are prepared."""
+    """A joining member gets a positive epoch and a heartbeat interval, and its partitions once they are initialized."""
     topic = kafka.topic(partitions=2)
     member = ShareMember(kafka, share_group(kafka), topic)
     answer = member.join()
@@ -51,7 +51,7 @@ def test_the_first_member(kafka: Kafka) -> None:
 
 @case(ShareGroupHeartbeatRequest, versions="1+", why="KIP-932: partitions are shared", **CASE)
 def test_a_partition_belongs_to_several(kafka: Kafka) -> None:
-    """Two members of one partition are both assigned it."""
+    """If a topic has one partition and the group has two members, both are assigned that partition."""
     topic = kafka.topic()
     first = sharing(kafka, topic)
     sharing(kafka, topic, group=first.group)
@@ -60,7 +60,7 @@ def test_a_partition_belongs_to_several(kafka: Kafka) -> None:
 
 @case(ShareGroupHeartbeatRequest, versions="1+", why=WHY, **CASE)
 def test_nothing_new(kafka: Kafka) -> None:
-    """While nothing changes, a heartbeat gets the same epoch and no assignment (null: unchanged)."""
+    """If nothing has changed, a heartbeat returns the same member epoch and a null assignment."""
     member = sharing(kafka, kafka.topic())
     epoch = member.epoch
     answer = member.heartbeat()
@@ -86,7 +86,7 @@ def test_nothing_new(kafka: Kafka) -> None:
     ids=["group", "member", "rack", "null topics", "no topics", "epoch"],
 )
 def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]) -> None:
-    """A first heartbeat without topics, with an empty id, or with an epoch below -1 is INVALID_REQUEST."""
+    """Joining without topics, with an empty group, member or rack ID, or with an epoch below -1 returns INVALID_REQUEST."""
     topic = kafka.topic()
     answer = ShareMember(kafka, kafka.group(), topic).join(**wrong)
     assert (answer.error_code, answer.assignment) == (INVALID, None)
@@ -95,7 +95,7 @@ def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]
 @case(ShareGroupHeartbeatRequest, versions="1+", why=WHY, **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
-    """Only a first heartbeat makes a group: with any other epoch an unknown one is GROUP_ID_NOT_FOUND."""
+    """An unknown group returns GROUP_ID_NOT_FOUND unless the member is joining with epoch 0."""
     answer = ShareMember(kafka, kafka.group()).heartbeat(member_epoch=epoch)
     assert answer.error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
@@ -103,7 +103,7 @@ def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
 @case(ShareGroupHeartbeatRequest, versions="1+", why=WHY, **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
-    """A member that the group does not have is UNKNOWN_MEMBER_ID unless it joins."""
+    """An unknown member returns UNKNOWN_MEMBER_ID unless it is joining with epoch 0."""
     member = sharing(kafka, kafka.topic())
     stranger = ShareMember(kafka, member.group)
     assert stranger.heartbeat(member_epoch=epoch).error_code == ErrorCode.UNKNOWN_MEMBER_ID
@@ -116,7 +116,7 @@ def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
     **CASE,
 )
 def test_an_epoch_to_come(kafka: Kafka) -> None:
-    """A member epoch above the member's is FENCED_MEMBER_EPOCH."""
+    """An epoch above the member's current epoch returns FENCED_MEMBER_EPOCH."""
     member = sharing(kafka, kafka.topic())
     answer = member.heartbeat(member_epoch=member.epoch + 1)
     assert answer.error_code == ErrorCode.FENCED_MEMBER_EPOCH
@@ -124,7 +124,7 @@ def test_an_epoch_to_come(kafka: Kafka) -> None:
 
 @case(ShareGroupHeartbeatRequest, versions="1+", why="KIP-932: the group epoch", **CASE)
 def test_a_member_changes_its_subscription(kafka: Kafka) -> None:
-    """A member that subscribes to something else gets a later epoch and the new partitions."""
+    """A member that changes its subscription gets a higher epoch and the new topic's partitions."""
     old, new = kafka.topic(), kafka.topic(partitions=2)
     member = sharing(kafka, old)
     before = member.epoch
@@ -135,7 +135,7 @@ def test_a_member_changes_its_subscription(kafka: Kafka) -> None:
 
 @case(ShareGroupHeartbeatRequest, versions="1+", why="KIP-932: leaving", **CASE)
 def test_a_member_leaves(kafka: Kafka) -> None:
-    """Epoch -1 leaves: the answer has epoch -1, and the member is unknown then."""
+    """A heartbeat with epoch -1 removes the member and returns epoch -1. Later heartbeats return UNKNOWN_MEMBER_ID."""
     topic = kafka.topic()
     first = sharing(kafka, topic)
     second = sharing(kafka, topic, group=first.group)
@@ -152,7 +152,7 @@ def test_a_member_leaves(kafka: Kafka) -> None:
     **CASE | {"needs": (*SHARE_GROUPS, Setting("group.share.max.size", at_most=32))},
 )
 def test_a_full_group(kafka: Kafka) -> None:
-    """Who comes to a group of group.share.max.size members is GROUP_MAX_SIZE_REACHED."""
+    """A group with group.share.max.size members returns GROUP_MAX_SIZE_REACHED to a new member."""
     topic, group = kafka.topic(), kafka.group()
     size = int(kafka.subject.setting("group.share.max.size") or 0)
     members = [ShareMember(kafka, group, topic) for _ in range(size)]
@@ -174,7 +174,7 @@ def test_a_full_group(kafka: Kafka) -> None:
     },
 )
 def test_a_session_expires(kafka: Kafka) -> None:
-    """Who sends no heartbeat for the session timeout is out."""
+    """A member that sends no heartbeat within the session timeout is removed."""
     group = share_group(kafka, heartbeat_interval_ms=300, session_timeout_ms=1000)
     member = ShareMember(kafka, group, kafka.topic())
     member.join()
@@ -182,12 +182,12 @@ def test_a_session_expires(kafka: Kafka) -> None:
     assert member.heartbeat().error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-# --- described
+# --- describing, listing and deleting
 
 
 @case(ShareGroupDescribeRequest, versions="1+", why="GroupMetadataManager.shareGroupDescribe", **CASE)
 def test_a_stable_group(kafka: Kafka) -> None:
-    """A group is shown with its epochs, assignor and members."""
+    """A stable share group is described with its epochs, its assignor, and each member's subscription and assignment."""
     topic = kafka.topic()
     member = sharing(kafka, topic)
     row = described(kafka, member.group)
@@ -202,7 +202,7 @@ def test_a_stable_group(kafka: Kafka) -> None:
 
 @case(ShareGroupDescribeRequest, versions="1+", why="GroupMetadataManager.shareGroupDescribe", **CASE)
 def test_groups_that_are_not_shared(kafka: Kafka) -> None:
-    """An unknown group and a classic one are GROUP_ID_NOT_FOUND, an empty id is INVALID_GROUP_ID."""
+    """An unknown group or a classic group returns GROUP_ID_NOT_FOUND. An empty group ID returns INVALID_GROUP_ID."""
     answer = kafka.ask(ShareGroupDescribeRequest(group_ids=[kafka.group(), lasting_group(kafka)]))
     assert [row.error_code for row in answer.groups] == [ErrorCode.GROUP_ID_NOT_FOUND] * 2
     assert described(kafka, "").error_code == ErrorCode.INVALID_GROUP_ID
@@ -210,13 +210,13 @@ def test_groups_that_are_not_shared(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, versions="latest", why="KIP-932", **CASE)
 def test_what_describe_groups_says(kafka: Kafka) -> None:
-    """DescribeGroups does not know share groups: Dead."""
+    """DescribeGroups reports a share group as Dead."""
     assert classic_view(kafka, sharing(kafka, kafka.topic()).group).group_state == "Dead"
 
 
 @case(ListGroupsRequest, versions="5+", why="KIP-932", **CASE)
 def test_share_groups_are_listed(kafka: Kafka) -> None:
-    """ListGroups lists share groups, of protocol type "share" and type "share", with their state."""
+    """ListGroups lists a share group with its state, protocol type "share" and group type "share"."""
     member = sharing(kafka, kafka.topic())
     answer = kafka.ask(ListGroupsRequest(types_filter=["share"], states_filter=["Stable"]))
     (row,) = [row for row in answer.groups if row.group_id == member.group]
@@ -225,7 +225,7 @@ def test_share_groups_are_listed(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, versions="latest", why="KIP-932", **CASE)
 def test_share_groups_are_deleted(kafka: Kafka) -> None:
-    """A share group with members is NON_EMPTY_GROUP; without members it can be deleted."""
+    """DeleteGroups returns NON_EMPTY_GROUP for a share group with members, and deletes the group once it is empty."""
     member = sharing(kafka, kafka.topic())
     request = DeleteGroupsRequest(groups_names=[member.group])
     assert kafka.ask(request).results[0].error_code == ErrorCode.NON_EMPTY_GROUP
@@ -234,12 +234,12 @@ def test_share_groups_are_deleted(kafka: Kafka) -> None:
     assert described(kafka, member.group).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
-# --- one group, one kind
+# --- conflicts with other group types
 
 
 @case(JoinGroupRequest, versions="latest", why="GroupMetadataManager.classicGroupJoin", **CASE)
 def test_a_classic_member_in_a_share_group(kafka: Kafka) -> None:
-    """A classic member cannot join a share group: INCONSISTENT_GROUP_PROTOCOL."""
+    """JoinGroup to a share group returns INCONSISTENT_GROUP_PROTOCOL."""
     member = Member(kafka, sharing(kafka, kafka.topic()).group)
     answer = member.connection.ask(member.join_request())
     assert answer.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -252,7 +252,7 @@ def test_a_classic_member_in_a_share_group(kafka: Kafka) -> None:
     **CASE,
 )
 def test_a_consumer_in_a_share_group(kafka: Kafka) -> None:
-    """A member of the consumer protocol cannot join a share group: GROUP_ID_NOT_FOUND."""
+    """ConsumerGroupHeartbeat to a share group returns GROUP_ID_NOT_FOUND."""
     topic = kafka.topic()
     answer = Consumer(kafka, sharing(kafka, topic).group, topic).join()
     assert answer.error_code == ErrorCode.GROUP_ID_NOT_FOUND
@@ -262,7 +262,7 @@ def test_a_consumer_in_a_share_group(kafka: Kafka) -> None:
     ShareGroupHeartbeatRequest, versions="1+", why="GroupMetadataManager.getOrMaybeCreateShareGroup", **CASE
 )
 def test_a_share_member_in_a_classic_group(kafka: Kafka) -> None:
-    """A member cannot join a classic group, with or without members: GROUP_ID_NOT_FOUND."""
+    """ShareGroupHeartbeat to a classic group returns GROUP_ID_NOT_FOUND, even if the group is empty."""
     topic = kafka.topic()
     (member,) = stable(kafka)
     for group in (member.group, lasting_group(kafka)):
@@ -272,6 +272,6 @@ def test_a_share_member_in_a_classic_group(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="9+", why="OffsetMetadataManager.validateOffsetCommit", **CASE)
 def test_no_commits_in_a_share_group(kafka: Kafka) -> None:
-    """Nothing can be committed in a share group: GROUP_ID_NOT_FOUND."""
+    """OffsetCommit to a share group returns GROUP_ID_NOT_FOUND."""
     topic = kafka.topic()
     assert commit(kafka, sharing(kafka, topic).group, topic) == ErrorCode.GROUP_ID_NOT_FOUND

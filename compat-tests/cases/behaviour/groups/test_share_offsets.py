@@ -1,4 +1,4 @@
-"""Where share groups stand: DescribeShareGroupOffsets, AlterShareGroupOffsets, DeleteShareGroupOffsets (KIP-932)."""
+"""DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets (KIP-932)."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CASE: dict[str, Any] = {
 
 
 def shown(kafka: Kafka, group: str, *topics: str) -> dict[str, dict[int, Any]]:
-    """Topic -> partition -> row, of these topics (none: all)."""
+    """Return the response entries by topic and partition, for all topics if none are given."""
     wanted = [DescribeShareGroupOffsetsRequestTopic(topic_name=name, partitions=[0]) for name in topics]
     asked = DescribeShareGroupOffsetsRequestGroup(group_id=group, topics=wanted or None)
     (row,) = kafka.ask(DescribeShareGroupOffsetsRequest(groups=[asked])).groups
@@ -59,7 +59,7 @@ def delete(kafka: Kafka, group: str, *names: str) -> Any:
 
 
 def begun(kafka: Kafka) -> tuple[ShareMember, Topic]:
-    """A member that has accepted the first of three records."""
+    """Return a member that has accepted the first of three records, and its topic."""
     topic = kafka.topic()
     for value in (b"a", b"b", b"c"):
         kafka.produce(topic, value)
@@ -71,16 +71,20 @@ def begun(kafka: Kafka) -> tuple[ShareMember, Topic]:
 
 @case(DescribeShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_where_a_group_stands(kafka: Kafka) -> None:
-    """A group stands before the first record that is not done with, maybe some before it; null asks for all topics."""
+    """start_offset is at or before the first unacknowledged record. A null topic list returns all topics of the group."""
     member, topic = begun(kafka)
     for rows in (shown(kafka, member.group), shown(kafka, member.group, topic.name)):
         assert {name: list(partitions) for name, partitions in rows.items()} == {topic.name: [0]}
         assert rows[topic.name][0].start_offset in (0, 1)
 
 
-@case(DescribeShareGroupOffsetsRequest, why="KIP-932: the start offset is not known before", **CASE)
+@case(
+    DescribeShareGroupOffsetsRequest,
+    why="KIP-932: the start offset is unknown until the first acknowledgement",
+    **CASE,
+)
 def test_before_anything_is_done(kafka: Kafka) -> None:
-    """A partition of which nothing was acknowledged yet stands at -1."""
+    """start_offset is -1 until a record of the partition has been acknowledged."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     member = sharing(kafka, topic)
@@ -90,14 +94,14 @@ def test_before_anything_is_done(kafka: Kafka) -> None:
 
 @case(DescribeShareGroupOffsetsRequest, versions="1+", why="KIP-1226", **CASE)
 def test_the_lag(kafka: Kafka) -> None:
-    """From v1 on the lag is told: the records that are still to be delivered and done with."""
+    """From v1, lag is the number of records whose delivery is not yet complete."""
     member, topic = begun(kafka)
     assert eventually(lambda: shown(kafka, member.group)[topic.name][0].lag == 2)
 
 
 @case(DescribeShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_a_topic_that_nobody_read(kafka: Kafka) -> None:
-    """A topic that the group does not read, or that is not there, stands at -1, without an error."""
+    """An unknown topic, or one that the group has not consumed, returns start_offset -1 with no error."""
     member, _ = begun(kafka)
     for name in (kafka.topic().name, kafka.name("topic")):
         row = shown(kafka, member.group, name)[name][0]
@@ -106,13 +110,13 @@ def test_a_topic_that_nobody_read(kafka: Kafka) -> None:
 
 @case(DescribeShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_a_group_that_is_not_there(kafka: Kafka) -> None:
-    """An unknown group has no topics, and no error."""
+    """An unknown group returns no topics and no error."""
     assert shown(kafka, kafka.group()) == {}
 
 
 @case(AlterShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_a_group_is_moved(kafka: Kafka) -> None:
-    """A group without members is moved to another offset, and stands there at once."""
+    """Altering the start offset of an empty share group succeeds, and the new offset is visible immediately."""
     member, topic = begun(kafka)
     member.leave()
     answer = alter(kafka, member.group, (topic.name, 0, 2))
@@ -122,7 +126,7 @@ def test_a_group_is_moved(kafka: Kafka) -> None:
 
 @case(AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_a_group_with_members_is_left_alone(kafka: Kafka, api: Any) -> None:
-    """A group with members cannot be moved, and its offsets not deleted: NON_EMPTY_GROUP, of the request."""
+    """Altering or deleting the offsets of a share group with members returns a top-level NON_EMPTY_GROUP."""
     member, topic = begun(kafka)
     if api is AlterShareGroupOffsetsRequest:
         answer = alter(kafka, member.group, (topic.name, 0, 2))
@@ -133,7 +137,7 @@ def test_a_group_with_members_is_left_alone(kafka: Kafka, api: Any) -> None:
 
 @case(AlterShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_partitions_that_are_not_there(kafka: Kafka) -> None:
-    """A topic or partition that does not exist is UNKNOWN_TOPIC_OR_PARTITION, each for itself."""
+    """An unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION for that partition, with no top-level error."""
     member, topic = begun(kafka)
     member.leave()
     missing = kafka.name("topic")
@@ -145,7 +149,7 @@ def test_partitions_that_are_not_there(kafka: Kafka) -> None:
 
 @case(AlterShareGroupOffsetsRequest, why="KIP-932; 4.3: getOrMaybeCreateShareGroup", **CASE)
 def test_moving_makes_a_group(kafka: Kafka) -> None:
-    """A group that nobody knows comes to be by being moved."""
+    """Altering the offsets of an unknown share group creates the group."""
     group, topic = kafka.group(), kafka.topic()
     assert alter(kafka, group, (topic.name, 0, 0)).error_code == 0
     assert described(kafka, group).error_code == 0
@@ -153,13 +157,13 @@ def test_moving_makes_a_group(kafka: Kafka) -> None:
 
 @case(AlterShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_an_empty_group_id(kafka: Kafka) -> None:
-    """An empty group id is INVALID_GROUP_ID."""
+    """An empty group ID returns INVALID_GROUP_ID."""
     assert alter(kafka, "", (kafka.topic().name, 0, 0)).error_code == ErrorCode.INVALID_GROUP_ID
 
 
 @case(DeleteShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_offsets_are_deleted(kafka: Kafka) -> None:
-    """Offsets are deleted by topic, of a group without members; a topic that is not there is unknown."""
+    """The offsets of an empty share group are deleted per topic. An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     member, topic = begun(kafka)
     member.leave()
     missing = kafka.name("topic")
@@ -171,6 +175,6 @@ def test_offsets_are_deleted(kafka: Kafka) -> None:
 
 @case(DeleteShareGroupOffsetsRequest, why="KIP-932", **CASE)
 def test_offsets_of_an_unknown_group(kafka: Kafka) -> None:
-    """Offsets of a group that nobody knows cannot be deleted: GROUP_ID_NOT_FOUND."""
+    """Deleting the offsets of an unknown group returns GROUP_ID_NOT_FOUND."""
     answer = delete(kafka, kafka.group(), kafka.topic().name)
     assert answer.error_code == ErrorCode.GROUP_ID_NOT_FOUND

@@ -1,4 +1,4 @@
-"""Static members (KIP-345): a group.instance.id keeps a place in the group while its process is away."""
+"""Static membership (KIP-345): a member with a group.instance.id can restart without a rebalance."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NEWS = {"range": subscription("any", "other")}
 
 
 def pair(kafka: Kafka) -> list[Member]:
-    """A dynamic leader and a static follower, Stable."""
+    """Create a Stable group with a dynamic leader and a static follower."""
     (leader,) = stable(kafka)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"))
     return settle(leader, follower)
@@ -42,13 +42,13 @@ def settle(leader: Member, newcomer: Member) -> list[Member]:
 
 
 def restarted(member: Member, **changes: Any) -> Member:
-    """The same instance in a new process: it knows its instance id alone."""
+    """Return the member as it is after a restart, with its instance ID but no member ID."""
     return Member(member.kafka, member.group, instance=member.instance, **changes)
 
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345")
 def test_no_member_id_is_required(kafka: Kafka) -> None:
-    """A static member joins with its first request; its member id begins with its instance id."""
+    """A static member joins with its first request and gets a member ID that starts with its instance ID."""
     instance = kafka.name("instance")
     answer = Member(kafka, lasting_group(kafka), instance=instance).join()
     assert (answer.error_code, answer.generation_id) == (0, 1)
@@ -58,7 +58,7 @@ def test_no_member_id_is_required(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345; KIP-814")
 def test_a_follower_restarts(kafka: Kafka) -> None:
-    """A static follower that comes back gets a new member id, the same generation and its assignment; nobody rebalances."""
+    """A restarted static follower gets a new member ID, the same generation and the same assignment, without a rebalance."""
     leader, follower = pair(kafka)
     again = restarted(follower)
     answer = again.join()
@@ -71,7 +71,7 @@ def test_a_follower_restarts(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345")
 def test_the_former_process_is_fenced(kafka: Kafka) -> None:
-    """Once its instance has come back, the former process is FENCED_INSTANCE_ID in all that it does."""
+    """After a static member restarts, every request with its old member ID returns FENCED_INSTANCE_ID."""
     leader, follower = pair(kafka)
     restarted(follower).join()
     assert follower.heartbeat() == ErrorCode.FENCED_INSTANCE_ID
@@ -89,7 +89,7 @@ def test_the_former_process_is_fenced(kafka: Kafka) -> None:
     why="KIP-345; updateStaticMemberThenRebalanceOrCompleteJoin",
 )
 def test_a_leader_restarts_before_v9(kafka: Kafka) -> None:
-    """A static leader that comes back is told its former id as the leader's, so that it assigns nothing."""
+    """Before v9, a restarted static leader gets its old member ID as the leader ID, so that it computes no assignment."""
     (leader,) = stable(kafka, instance=kafka.name("instance"))
     former = leader.id
     answer = restarted(leader).join()
@@ -100,7 +100,7 @@ def test_a_leader_restarts_before_v9(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="9+", feature=FEATURE, why="KIP-814")
 def test_a_leader_restarts(kafka: Kafka) -> None:
-    """From v9 on a static leader that comes back is the leader, sees all members, and is told to skip the assignment."""
+    """From v9, a restarted static leader stays the leader and receives the member list with skip_assignment set."""
     (leader,) = stable(kafka, instance=kafka.name("instance"))
     again = restarted(leader)
     answer = again.join()
@@ -112,7 +112,7 @@ def test_a_leader_restarts(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="9+", feature=FEATURE, why="KIP-814")
 def test_nobody_else_skips_the_assignment(kafka: Kafka) -> None:
-    """A leader of a new generation, and a follower that comes back, are not told to skip the assignment."""
+    """skip_assignment is false for the leader of a new generation and for a restarted follower."""
     leader, follower = pair(kafka)
     assert leader.joined.skip_assignment is False
     assert restarted(follower).join().skip_assignment is False
@@ -125,7 +125,7 @@ def test_nobody_else_skips_the_assignment(kafka: Kafka) -> None:
     why="KIP-345; GroupMetadataManager.groupSupportsOtherProtocol",
 )
 def test_a_restart_with_other_metadata(kafka: Kafka) -> None:
-    """A static member that comes back with other metadata and the same chosen protocol causes no rebalance by that."""
+    """A static member that restarts with different metadata causes no rebalance if the selected protocol stays the same."""
     leader, follower = pair(kafka)
     answer = restarted(follower, protocols=NEWS).join()
     assert (answer.error_code, answer.generation_id) == (0, 2)
@@ -134,7 +134,7 @@ def test_a_restart_with_other_metadata(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="updateStaticMemberThenRebalanceOrCompleteJoin")
 def test_a_restart_that_changes_the_protocol(kafka: Kafka) -> None:
-    """A static member that comes back so that another protocol is to be chosen makes the group rebalance."""
+    """A static member whose restart changes the selected protocol triggers a rebalance."""
     both = {"range": b"1", "sticky": b"2"}
     (leader,) = stable(kafka, instance=kafka.name("instance"), protocols=both)
     answer = restarted(leader, protocols={"sticky": b"2", "range": b"1"}).join()
@@ -143,7 +143,9 @@ def test_a_restart_that_changes_the_protocol(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="updateStaticMemberThenRebalanceOrCompleteJoin")
 def test_a_restart_before_the_sync(kafka: Kafka) -> None:
-    """A static member that comes back while the leader assigns makes the group rebalance: the leader knows the old id."""
+    """A static member that restarts in CompletingRebalance triggers a rebalance, because the leader has its old member
+    ID.
+    """
     (leader,) = joined(kafka)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"))
     follower.send_join()
@@ -157,7 +159,7 @@ def test_a_restart_before_the_sync(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345")
 def test_a_restart_during_a_rebalance(kafka: Kafka) -> None:
-    """A static member that comes back while the group waits for it takes part under its new id."""
+    """A static member that restarts in PreparingRebalance takes part in the rebalance with its new member ID."""
     leader, follower = pair(kafka)
     leader.send_join()
     follower.notices_rebalance()
@@ -169,7 +171,7 @@ def test_a_restart_during_a_rebalance(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="ClassicGroup.replaceStaticMember")
 def test_a_waiting_join_is_fenced(kafka: Kafka) -> None:
-    """A JoinGroup of a static member that waits is answered FENCED_INSTANCE_ID when the instance comes once more."""
+    """A static member's pending JoinGroup returns FENCED_INSTANCE_ID when another member joins with its instance ID."""
     leader, follower = pair(kafka)
     follower.protocols = NEWS
     follower.send_join()
@@ -183,7 +185,7 @@ def test_a_waiting_join_is_fenced(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, versions="3+", feature=FEATURE, why="ClassicGroup.replaceStaticMember")
 def test_a_waiting_sync_is_fenced(kafka: Kafka) -> None:
-    """A SyncGroup of a static member that waits is answered FENCED_INSTANCE_ID when the instance comes once more."""
+    """A static member's pending SyncGroup returns FENCED_INSTANCE_ID when another member joins with its instance ID."""
     (leader,) = joined(kafka)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"))
     follower.send_join()
@@ -197,7 +199,7 @@ def test_a_waiting_sync_is_fenced(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345; ClassicGroup.validateMember")
 def test_a_member_id_with_an_unknown_instance(kafka: Kafka) -> None:
-    """A member id with an instance id that the group does not have is UNKNOWN_MEMBER_ID."""
+    """A valid member ID with an unknown instance ID returns UNKNOWN_MEMBER_ID."""
     (member,) = stable(kafka)
     member.instance = "nobody"
     assert member.join().error_code == ErrorCode.UNKNOWN_MEMBER_ID
@@ -205,7 +207,7 @@ def test_a_member_id_with_an_unknown_instance(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="KIP-345")
 def test_a_static_member_joins_again(kafka: Kafka) -> None:
-    """A static follower that joins again under its own member id and without news gets the generation as it stands."""
+    """A static follower that rejoins with its member ID and unchanged metadata keeps its member ID and generation."""
     leader, follower = pair(kafka)
     before = follower.id
     answer = follower.join()
@@ -215,28 +217,28 @@ def test_a_static_member_joins_again(kafka: Kafka) -> None:
 
 @case(HeartbeatRequest, versions="3+", feature=FEATURE, why="ClassicGroup.validateMember")
 def test_heartbeat_of_an_unknown_instance(kafka: Kafka) -> None:
-    """A heartbeat with an instance id that the group does not have is UNKNOWN_MEMBER_ID, though the member id is right."""
+    """A heartbeat with an unknown instance ID returns UNKNOWN_MEMBER_ID, even if the member ID is valid."""
     (member,) = stable(kafka)
     assert member.heartbeat(group_instance_id="nobody") == ErrorCode.UNKNOWN_MEMBER_ID
 
 
 @case(HeartbeatRequest, versions="3+", feature=FEATURE, why="ClassicGroup.validateMember")
 def test_heartbeat_under_a_wrong_member_id(kafka: Kafka) -> None:
-    """A heartbeat with another member id than the instance has is FENCED_INSTANCE_ID, before the generation is looked at."""
+    """A heartbeat with the wrong member ID for its instance ID returns FENCED_INSTANCE_ID, regardless of its generation."""
     (member,) = stable(kafka, instance=kafka.name("instance"))
     assert member.heartbeat(member_id="stranger", generation_id=77) == ErrorCode.FENCED_INSTANCE_ID
 
 
 @case(HeartbeatRequest, versions="3+", feature=FEATURE, why="ClassicGroup.validateMember")
 def test_heartbeat_without_the_instance_id(kafka: Kafka) -> None:
-    """A static member may leave its instance id out: its member id is enough."""
+    """A static member's heartbeat succeeds without the instance ID."""
     (member,) = stable(kafka, instance=kafka.name("instance"))
     assert member.heartbeat(group_instance_id=None) == 0
 
 
 @case(OffsetCommitRequest, versions="7+", feature=FEATURE, why="KIP-345; ClassicGroup.validateOffsetCommit")
 def test_commit_of_a_static_member(kafka: Kafka) -> None:
-    """A static member commits by its ids; under another member id it is FENCED_INSTANCE_ID."""
+    """A static member can commit offsets. Its instance ID with a different member ID returns FENCED_INSTANCE_ID."""
     (member,) = stable(kafka, instance=kafka.name("instance"))
     topic = kafka.topic()
     assert member.commit(topic, 7) == 0
@@ -246,7 +248,7 @@ def test_commit_of_a_static_member(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="KIP-345")
 def test_instances_are_shown(kafka: Kafka) -> None:
-    """DescribeGroups shows the instance id of a static member, and none of others."""
+    """DescribeGroups returns the instance ID of a static member, and null for a dynamic member."""
     leader, follower = pair(kafka)
     instances = {row.member_id: row.group_instance_id for row in described(kafka, leader.group).members}
     assert instances == {leader.id: None, follower.id: follower.instance}
@@ -259,7 +261,7 @@ def test_instances_are_shown(kafka: Kafka) -> None:
     why="KIP-345; ClassicGroup.notYetRejoinedMembers",
 )
 def test_a_static_member_may_miss_a_rebalance(kafka: Kafka) -> None:
-    """A static member that does not join again within the rebalance timeout stays in the group: its session decides."""
+    """A static member that does not rejoin within the rebalance timeout stays in the group until its session expires."""
     (leader,) = stable(kafka, rebalance_timeout_ms=HURRIED_MS)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"), rebalance_timeout_ms=HURRIED_MS)
     settle(leader, follower)
@@ -277,7 +279,7 @@ def test_a_static_member_may_miss_a_rebalance(kafka: Kafka) -> None:
     needs=(Setting("group.min.session.timeout.ms", at_most=1000),),
 )
 def test_the_session_of_a_static_member_expires(kafka: Kafka) -> None:
-    """A static member that is away for longer than its session timeout is out, and the others rebalance."""
+    """A static member that sends no heartbeat within its session timeout is removed, and the group rebalances."""
     (leader,) = stable(kafka)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"), session_timeout_ms=1000)
     settle(leader, follower)

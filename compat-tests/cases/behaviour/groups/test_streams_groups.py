@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat and StreamsGroupDescribe (KIP-1071): the tasks of a Kafka Streams application."""
+"""Streams groups (KIP-1071): StreamsGroupHeartbeat, StreamsGroupDescribe and the other group APIs."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ INVALID = ErrorCode.INVALID_REQUEST
 
 
 def running(kafka: Kafka, partitions: int = 2, group: str | None = None) -> StreamsMember:
-    """The only member of a fresh group, with a task for each partition of its topic."""
+    """Return the only member of a new group, once it has one task per partition of its topic."""
     topic = kafka.topic(partitions=partitions)
     member = StreamsMember(kafka, group or kafka.group(), topology("sub", topic))
     assert member.join().error_code == 0
@@ -49,19 +49,19 @@ def running(kafka: Kafka, partitions: int = 2, group: str | None = None) -> Stre
 
 
 def known_topic(kafka: Kafka, partitions: int = 2) -> str:
-    """A topic that the coordinator knows: a member of another group runs its tasks."""
+    """Create a topic and run a group on it, so that the coordinator has the topic's metadata."""
     (sub,) = running(kafka, partitions).fields["topology"].subtopologies
     return str(sub.source_topics[0])
 
 
 def statuses(answer: Any) -> dict[int, str]:
-    """Code -> detail; but not that the assignment is delayed, as it is with Kafka's default settings."""
+    """Return the status details by code, without ASSIGNMENT_DELAYED, which Kafka reports under its default settings."""
     return {row.status_code: row.status_detail for row in answer.status or () if row.status_code != DELAYED}
 
 
 @case(StreamsGroupHeartbeatRequest, why=WHY, **CASE)
 def test_the_first_member(kafka: Kafka) -> None:
-    """The first member gets a positive epoch, the interval, and one task for each partition of its source topics."""
+    """The first member gets a positive epoch, a heartbeat interval, and one task per partition of its source topics."""
     member = StreamsMember(kafka, kafka.group(), topology("sub", known_topic(kafka, 3)))
     answer = member.join()
     assert (answer.error_code, answer.error_message, answer.member_id) == (0, None, member.id)
@@ -73,7 +73,7 @@ def test_the_first_member(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why=WHY, **CASE)
 def test_nothing_new(kafka: Kafka) -> None:
-    """While nothing changes, a heartbeat gets the same epoch and no tasks (null: unchanged)."""
+    """If nothing has changed, a heartbeat returns the same member epoch and null active_tasks."""
     member = running(kafka)
     epoch = member.epoch
     answer = member.heartbeat()
@@ -82,7 +82,7 @@ def test_nothing_new(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="KIP-1071: reconciliation", **CASE)
 def test_tasks_move_step_by_step(kafka: Kafka) -> None:
-    """A newcomer gets a task only when the other member has said that it has given it back."""
+    """A new member gets a task only after the previous owner has acknowledged its revocation."""
     first = running(kafka)
     second = StreamsMember(kafka, first.group, first.fields["topology"])
     second.join()
@@ -117,7 +117,9 @@ def test_tasks_move_step_by_step(kafka: Kafka) -> None:
     ids=["group", "member", "rack", "topology", "timeout", "active", "standby", "warmup", "runs", "epoch"],
 )
 def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]) -> None:
-    """A first heartbeat without topology, timeout or empty lists of tasks, or with an empty id, is INVALID_REQUEST."""
+    """A joining heartbeat returns INVALID_REQUEST unless it has a topology, a rebalance timeout and empty task lists.
+    So does an empty group, member or rack ID, or an epoch below -2.
+    """
     member = StreamsMember(kafka, kafka.group(), topology("sub", "any"))
     answer = member.join(**wrong)
     assert answer.error_code == INVALID
@@ -134,14 +136,16 @@ def test_a_first_heartbeat_that_is_not_whole(kafka: Kafka, wrong: dict[str, Any]
     ids=["no sources", "nobody writes"],
 )
 def test_a_topology_without_sense(kafka: Kafka, parts: dict[str, Any]) -> None:
-    """A subtopology that reads nothing, or a repartition topic that nobody writes, is STREAMS_INVALID_TOPOLOGY."""
+    """A subtopology without source topics, or a repartition topic that nothing writes to, returns
+    STREAMS_INVALID_TOPOLOGY.
+    """
     member = StreamsMember(kafka, kafka.group(), topology("sub", known_topic(kafka), **parts))
     assert member.join().error_code == ErrorCode.STREAMS_INVALID_TOPOLOGY
 
 
 @case(StreamsGroupHeartbeatRequest, why=WHY, **CASE)
 def test_a_topology_belongs_into_the_first_heartbeat(kafka: Kafka) -> None:
-    """A topology in a later heartbeat is INVALID_REQUEST, also one that nobody could have."""
+    """A topology in any heartbeat other than the joining one returns INVALID_REQUEST, regardless of the topology epoch."""
     member = running(kafka)
     assert member.heartbeat(topology=member.fields["topology"]).error_code == INVALID
     assert member.heartbeat(topology=topology("sub", "any", epoch=-1)).error_code == INVALID
@@ -150,7 +154,7 @@ def test_a_topology_belongs_into_the_first_heartbeat(kafka: Kafka) -> None:
 @case(StreamsGroupHeartbeatRequest, why=WHY, **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
-    """Only a first heartbeat makes a group: with any other epoch an unknown one is GROUP_ID_NOT_FOUND."""
+    """An unknown group returns GROUP_ID_NOT_FOUND unless the member is joining with epoch 0."""
     answer = StreamsMember(kafka, kafka.group()).heartbeat(member_epoch=epoch)
     assert answer.error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
@@ -158,7 +162,7 @@ def test_an_unknown_group(kafka: Kafka, epoch: int) -> None:
 @case(StreamsGroupHeartbeatRequest, why=WHY, **CASE)
 @pytest.mark.parametrize("epoch", [1, LEAVE])
 def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
-    """A member that the group does not have is UNKNOWN_MEMBER_ID unless it joins."""
+    """An unknown member returns UNKNOWN_MEMBER_ID unless it is joining with epoch 0."""
     stranger = StreamsMember(kafka, running(kafka).group)
     assert stranger.heartbeat(member_epoch=epoch).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
@@ -168,7 +172,7 @@ def test_an_unknown_member(kafka: Kafka, epoch: int) -> None:
 )
 @pytest.mark.parametrize("step", [-1, 1])
 def test_another_epoch(kafka: Kafka, step: int) -> None:
-    """A member epoch above the member's, or below it without a list of tasks, is FENCED_MEMBER_EPOCH."""
+    """An epoch above the member's current epoch, or below it without task lists, returns FENCED_MEMBER_EPOCH."""
     member = running(kafka)
     answer = member.heartbeat(member_epoch=member.epoch + step)
     assert answer.error_code == ErrorCode.FENCED_MEMBER_EPOCH
@@ -176,7 +180,9 @@ def test_another_epoch(kafka: Kafka, step: int) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="KIP-1071: MISSING_SOURCE_TOPICS", **CASE)
 def test_a_source_topic_is_missing(kafka: Kafka) -> None:
-    """While a source topic is missing the member has no tasks and is told so; when it comes, the tasks come."""
+    """While a source topic is missing, the group is NotReady and members get status MISSING_SOURCE_TOPICS. Tasks are
+    assigned once the topic exists.
+    """
     name = kafka.name("topic")
     member = StreamsMember(kafka, kafka.group(), topology("sub", name))
     answer = member.join()
@@ -189,7 +195,7 @@ def test_a_source_topic_is_missing(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="KIP-1071: internal topics", **CASE)
 def test_internal_topics_are_made(kafka: Kafka) -> None:
-    """A changelog topic that is missing is made by the broker, with as many partitions as there are tasks."""
+    """The broker creates a missing changelog topic with one partition per task."""
     changelog = kafka.name("store") + "-changelog"
     parts = {"state_changelog_topics": [TopicInfo(name=changelog, partitions=0, replication_factor=1)]}
     member = StreamsMember(kafka, kafka.group(), topology("sub", known_topic(kafka), **parts))
@@ -202,7 +208,7 @@ def test_internal_topics_are_made(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="KIP-1071: SHUTDOWN_APPLICATION", **CASE)
 def test_a_shutdown_of_the_application(kafka: Kafka) -> None:
-    """When one member asks for it, all are told to shut down, with the name of the one that asked."""
+    """After one member sets shutdown_application, the others get status SHUTDOWN_APPLICATION with that member's ID."""
     first = running(kafka)
     second = StreamsMember(kafka, first.group, first.fields["topology"])
     second.join()
@@ -214,7 +220,7 @@ def test_a_shutdown_of_the_application(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="KIP-1071: leaving", **CASE)
 def test_a_member_leaves(kafka: Kafka) -> None:
-    """Epoch -1 leaves: the answer has epoch -1, the member is unknown then, and the others get its tasks."""
+    """A heartbeat with epoch -1 removes the member and returns epoch -1. The other members get its tasks."""
     first = running(kafka)
     second = StreamsMember(kafka, first.group, first.fields["topology"])
     second.join()
@@ -225,12 +231,12 @@ def test_a_member_leaves(kafka: Kafka) -> None:
     assert first.settle({"sub": [0, 1]}) == {"sub": [0, 1]}
 
 
-# --- described
+# --- describing, listing and deleting
 
 
 @case(StreamsGroupDescribeRequest, why="KIP-1071; GroupMetadataManager.streamsGroupDescribe", **CASE)
 def test_a_stable_group(kafka: Kafka) -> None:
-    """A group is shown with its epochs, topology and members, what they run and are to run."""
+    """A stable streams group is described with its epochs, its topology, and each member's current and target tasks."""
     member = running(kafka)
     row = described(kafka, member.group)
     assert (row.error_code, row.group_state) == (0, "Stable")
@@ -251,13 +257,13 @@ def test_a_stable_group(kafka: Kafka) -> None:
 
 @case(StreamsGroupDescribeRequest, versions="1+", why="StreamsGroup.asDescribedGroup", **CASE)
 def test_the_assignor_is_shown(kafka: Kafka) -> None:
-    """From v1 on a group is shown with the name of its assignor."""
+    """From v1, a streams group is described with the name of its assignor."""
     assert described(kafka, running(kafka).group).assignor_name == "sticky"
 
 
 @case(StreamsGroupDescribeRequest, why="GroupMetadataManager.streamsGroupDescribe", **CASE)
 def test_groups_that_are_no_streams_groups(kafka: Kafka) -> None:
-    """An unknown group and a classic one are GROUP_ID_NOT_FOUND, an empty id is INVALID_GROUP_ID."""
+    """An unknown group or a classic group returns GROUP_ID_NOT_FOUND. An empty group ID returns INVALID_GROUP_ID."""
     answer = kafka.ask(StreamsGroupDescribeRequest(group_ids=[kafka.group(), lasting_group(kafka)]))
     assert [row.error_code for row in answer.groups] == [ErrorCode.GROUP_ID_NOT_FOUND] * 2
     assert described(kafka, "").error_code == ErrorCode.INVALID_GROUP_ID
@@ -265,13 +271,13 @@ def test_groups_that_are_no_streams_groups(kafka: Kafka) -> None:
 
 @case(DescribeGroupsRequest, versions="latest", why="KIP-1071", **CASE)
 def test_what_describe_groups_says(kafka: Kafka) -> None:
-    """DescribeGroups does not know streams groups: Dead."""
+    """DescribeGroups reports a streams group as Dead."""
     assert classic_view(kafka, running(kafka).group).group_state == "Dead"
 
 
 @case(ListGroupsRequest, versions="5+", why="KIP-1071", **CASE)
 def test_streams_groups_are_listed(kafka: Kafka) -> None:
-    """ListGroups lists streams groups, of protocol type "streams" and type "streams", with their state."""
+    """ListGroups lists a streams group with its state, protocol type "streams" and group type "streams"."""
     member = running(kafka)
     answer = kafka.ask(ListGroupsRequest(types_filter=["Streams"], states_filter=["stable"]))
     (row,) = [row for row in answer.groups if row.group_id == member.group]
@@ -280,7 +286,7 @@ def test_streams_groups_are_listed(kafka: Kafka) -> None:
 
 @case(DeleteGroupsRequest, versions="latest", why="KIP-1071", **CASE)
 def test_streams_groups_are_deleted(kafka: Kafka) -> None:
-    """A streams group with members is NON_EMPTY_GROUP; without members it can be deleted."""
+    """DeleteGroups returns NON_EMPTY_GROUP for a streams group with members, and deletes the group once it is empty."""
     member = running(kafka)
     request = DeleteGroupsRequest(groups_names=[member.group])
     assert kafka.ask(request).results[0].error_code == ErrorCode.NON_EMPTY_GROUP
@@ -289,12 +295,14 @@ def test_streams_groups_are_deleted(kafka: Kafka) -> None:
     assert described(kafka, member.group).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
-# --- offsets, and other kinds of groups
+# --- offsets and other group types
 
 
 @case(OffsetCommitRequest, versions="9+", why="StreamsGroup.validateOffsetCommit", **CASE)
 def test_members_commit(kafka: Kafka) -> None:
-    """A member commits with its id and epoch; an epoch to come is STALE_MEMBER_EPOCH, an outsider UNKNOWN_MEMBER_ID."""
+    """A streams group member commits with its ID and epoch. A higher epoch returns STALE_MEMBER_EPOCH, and a non-member
+    gets UNKNOWN_MEMBER_ID.
+    """
     member, topic = running(kafka), kafka.topic()
     ids = {"member_id": member.id, "generation_id_or_member_epoch": member.epoch}
     assert commit(kafka, member.group, topic, 4, **ids) == 0
@@ -306,7 +314,7 @@ def test_members_commit(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="latest", why="GroupMetadataManager.classicGroupJoin", **CASE)
 def test_a_classic_member_in_a_streams_group(kafka: Kafka) -> None:
-    """A classic member cannot join a streams group that has members: INCONSISTENT_GROUP_PROTOCOL."""
+    """JoinGroup to a streams group with members returns INCONSISTENT_GROUP_PROTOCOL."""
     member = Member(kafka, running(kafka).group)
     answer = member.connection.ask(member.join_request())
     assert answer.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -314,7 +322,7 @@ def test_a_classic_member_in_a_streams_group(kafka: Kafka) -> None:
 
 @case(StreamsGroupHeartbeatRequest, why="GroupMetadataManager.getOrCreateStreamsGroup", **CASE)
 def test_a_streams_member_in_a_classic_group(kafka: Kafka) -> None:
-    """A classic group that has members is GROUP_ID_NOT_FOUND; one that has none is taken over, and its offsets stay."""
+    """Joining a classic group with members returns GROUP_ID_NOT_FOUND. An empty one is converted and keeps its offsets."""
     topic = kafka.topic()
     (member,) = stable(kafka)
     answer = StreamsMember(kafka, member.group, topology("sub", topic)).join()
@@ -325,12 +333,12 @@ def test_a_streams_member_in_a_classic_group(kafka: Kafka) -> None:
     assert committed(kafka, group, topic).committed_offset == 3
 
 
-@case(ConsumerGroupHeartbeatRequest, why="GroupCoordinatorService looks at the request first", **CASE)
+@case(ConsumerGroupHeartbeatRequest, why="GroupCoordinatorService validates the request first", **CASE)
 @pytest.mark.parametrize(
     ("instance", "error"), [("", INVALID), (None, ErrorCode.GROUP_ID_NOT_FOUND)], ids=["empty id", "no id"]
 )
 def test_a_consumer_finds_no_group(kafka: Kafka, instance: str | None, error: ErrorCode) -> None:
-    """A heartbeat of a consumer is GROUP_ID_NOT_FOUND for a streams group, and INVALID_REQUEST if it is not whole."""
+    """ConsumerGroupHeartbeat to a streams group returns GROUP_ID_NOT_FOUND, or INVALID_REQUEST if the request is invalid."""
     request = ConsumerGroupHeartbeatRequest(
         group_id=running(kafka).group, member_id=kafka.name("member"), member_epoch=1, instance_id=instance
     )

@@ -1,4 +1,4 @@
-"""Descriptions of streams topologies (KIP-1331): the broker asks a member, keeps what it tells, and shows it."""
+"""Topology descriptions (KIP-1331): the broker requests one from a member, stores it, and returns it on request."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ CASE: dict[str, Any] = {
     "needs": (*STREAMS_GROUPS, Setting("group.streams.topology.description.plugin.class")),
 }
 WHY = "KIP-1331; StreamsGroupTopologyDescriptionManager"
-NOT_ASKED_FOR, NOT_STORED, AVAILABLE = 0, 1, 3  # statuses
-SOURCE, SINK = 1, 3  # types of nodes
+NOT_ASKED_FOR, NOT_STORED, AVAILABLE = 0, 1, 3  # topology_description_status
+SOURCE, SINK = 1, 3  # node_type
 
 
 def running(kafka: Kafka) -> StreamsMember:
-    """The only member of a fresh group, with the task of its topic."""
+    """Return the only member of a new group, once it has its task."""
     member = StreamsMember(kafka, lasting_group(kafka), topology("sub", kafka.topic()))
     assert member.join().error_code == 0
     member.settle({"sub": [0]})
@@ -47,7 +47,7 @@ def running(kafka: Kafka) -> StreamsMember:
 
 
 def description(sink_type: int = SINK) -> Any:
-    """From one topic to another."""
+    """Build a description with one source and one sink."""
     nodes = [
         TopologyDescriptionNode(name="in", node_type=SOURCE, source_topics=["orders"], successors=["out"]),
         TopologyDescriptionNode(name="out", node_type=sink_type, sink_topic="bills"),
@@ -58,7 +58,7 @@ def description(sink_type: int = SINK) -> Any:
 
 
 def tell(member: StreamsMember, **changes: Any) -> int:
-    """The member describes its topology; the error code."""
+    """Send the member's topology description and return the error code."""
     told = {
         "group_id": member.group,
         "member_id": member.id,
@@ -71,7 +71,7 @@ def tell(member: StreamsMember, **changes: Any) -> int:
 
 
 def shown(member: StreamsMember, wanted: bool = True) -> tuple[int, Any]:
-    """(status, description) of StreamsGroupDescribe."""
+    """Return the topology description status and the description from StreamsGroupDescribe."""
     request = StreamsGroupDescribeRequest(group_ids=[member.group], include_topology_description=wanted)
     (row,) = member.kafka.ask(request).groups
     return row.topology_description_status, row.topology_description
@@ -79,7 +79,7 @@ def shown(member: StreamsMember, wanted: bool = True) -> tuple[int, Any]:
 
 @case(StreamsGroupHeartbeatRequest, versions="1+", why=WHY, **CASE)
 def test_the_broker_asks_for_it(kafka: Kafka) -> None:
-    """Who joins a group whose topology was not described is asked to do it, once."""
+    """If the group has no topology description, only the joining heartbeat returns topology_description_required."""
     member = StreamsMember(kafka, kafka.group(), topology("sub", kafka.topic()))
     assert member.join().topology_description_required is True
     assert member.run().topology_description_required is False
@@ -87,7 +87,7 @@ def test_the_broker_asks_for_it(kafka: Kafka) -> None:
 
 @case(StreamsGroupTopologyDescriptionUpdateRequest, why=WHY, **CASE)
 def test_a_description_is_shown(kafka: Kafka) -> None:
-    """What a member tells is shown as it was told, and only to who asks for it."""
+    """StreamsGroupDescribe returns the stored description unchanged, and only with include_topology_description."""
     member = running(kafka)
     assert shown(member) == (NOT_STORED, None)
     assert tell(member) == 0
@@ -97,7 +97,7 @@ def test_a_description_is_shown(kafka: Kafka) -> None:
 
 @case(StreamsGroupTopologyDescriptionUpdateRequest, why=WHY, **CASE)
 def test_it_outlives_the_member(kafka: Kafka) -> None:
-    """It stays when the last member leaves, and goes with the group."""
+    """The topology description is kept after the last member leaves, until the group is deleted."""
     member = running(kafka)
     assert tell(member) == 0
     assert member.leave().member_epoch == LEAVE
@@ -108,7 +108,7 @@ def test_it_outlives_the_member(kafka: Kafka) -> None:
 
 @case(StreamsGroupTopologyDescriptionUpdateRequest, why=WHY, **CASE)
 def test_who_may_tell(kafka: Kafka) -> None:
-    """Members of the group alone: else it is UNKNOWN_MEMBER_ID or GROUP_ID_NOT_FOUND; empty ids are INVALID_REQUEST."""
+    """An unknown member returns UNKNOWN_MEMBER_ID, an unknown group GROUP_ID_NOT_FOUND, and an empty ID INVALID_REQUEST."""
     member = running(kafka)
     assert tell(member, member_id="stranger") == ErrorCode.UNKNOWN_MEMBER_ID
     assert tell(member, group_id=kafka.group()) == ErrorCode.GROUP_ID_NOT_FOUND
@@ -118,7 +118,7 @@ def test_who_may_tell(kafka: Kafka) -> None:
 
 @case(StreamsGroupTopologyDescriptionUpdateRequest, why=WHY, **CASE)
 def test_what_does_not_fit(kafka: Kafka) -> None:
-    """Another epoch than that of the group's topology, and a type of node that is none, are INVALID_REQUEST."""
+    """A topology epoch that differs from the group's, or an unknown node type, returns INVALID_REQUEST."""
     member = running(kafka)
     assert tell(member, topology_epoch=1) == ErrorCode.INVALID_REQUEST
     assert tell(member, topology_description=description(sink_type=99)) == ErrorCode.INVALID_REQUEST

@@ -1,4 +1,4 @@
-"""SyncGroup: the leader says who gets what, everybody is told."""
+"""SyncGroup: distribution of the leader's assignment, and validation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FEATURE = "classic groups"
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_everybody_gets_what_the_leader_gave(kafka: Kafka) -> None:
-    """Each member gets the bytes that the leader gave it, untouched; one that the leader left out gets none."""
+    """Each member gets the leader's assignment for it unchanged, or empty bytes if the leader omitted the member."""
     first, second, third = joined(kafka, 3)
     given = {first.id: bytes(range(256)), second.id: b"\0"}
     assert first.sync(given).assignment == bytes(range(256))
@@ -24,7 +24,7 @@ def test_everybody_gets_what_the_leader_gave(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_followers_wait_for_the_leader(kafka: Kafka) -> None:
-    """A follower's SyncGroup that comes first is answered only when the leader's has come."""
+    """A follower's SyncGroup gets no response until the leader has sent its SyncGroup."""
     first, second = joined(kafka, 2)
     second.connection.send(second.sync_request())
     assert second.connection.silent(0.05)
@@ -36,7 +36,7 @@ def test_followers_wait_for_the_leader(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_a_follower_assigns_nothing(kafka: Kafka) -> None:
-    """Assignments in a follower's request are not looked at."""
+    """The broker ignores assignments in a follower's request."""
     first, second = joined(kafka, 2)
     second.connection.send(second.sync_request({first.id: b"stolen", second.id: b"mine"}))
     assert first.sync({first.id: b"a", second.id: b"b"}).assignment == b"a"
@@ -45,7 +45,7 @@ def test_a_follower_assigns_nothing(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_an_assignment_for_a_stranger(kafka: Kafka) -> None:
-    """An assignment for somebody who is not in the group is dropped."""
+    """The broker ignores an assignment for an unknown member."""
     (leader,) = joined(kafka)
     answer = leader.sync({leader.id: b"mine", "stranger": b"his"})
     assert (answer.error_code, answer.assignment) == (0, b"mine")
@@ -54,7 +54,7 @@ def test_an_assignment_for_a_stranger(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_a_stable_group_tells_it_again(kafka: Kafka) -> None:
-    """In a Stable group SyncGroup gives the assignment again, and the leader can change nothing by it."""
+    """In a Stable group, SyncGroup returns the current assignment and ignores new assignments from the leader."""
     first, second = stable(kafka, 2)
     assert first.sync({first.id: b"other", second.id: b"other"}).assignment == b"for " + first.id.encode()
     assert second.sync().assignment == b"for " + second.id.encode()
@@ -62,7 +62,7 @@ def test_a_stable_group_tells_it_again(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSyncToClassicGroup")
 def test_sync_during_a_rebalance(kafka: Kafka) -> None:
-    """While members are to join again SyncGroup is REBALANCE_IN_PROGRESS."""
+    """In PreparingRebalance, SyncGroup returns REBALANCE_IN_PROGRESS."""
     first, second = stable(kafka, 2)
     first.send_join()
     second.notices_rebalance()
@@ -72,7 +72,7 @@ def test_sync_during_a_rebalance(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.prepareRebalance")
 def test_a_rebalance_ends_the_wait(kafka: Kafka) -> None:
-    """A SyncGroup that waits is answered REBALANCE_IN_PROGRESS when a further member makes the group rebalance."""
+    """A pending SyncGroup returns REBALANCE_IN_PROGRESS when a new member triggers a rebalance."""
     first, second = joined(kafka, 2)
     second.connection.send(second.sync_request())
     assert second.connection.silent(0.03)
@@ -82,7 +82,7 @@ def test_a_rebalance_ends_the_wait(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="ClassicGroup.validateMember")
 def test_sync_of_an_unknown_member(kafka: Kafka) -> None:
-    """SyncGroup of a member that the group does not have is UNKNOWN_MEMBER_ID, whatever its generation."""
+    """SyncGroup from an unknown member returns UNKNOWN_MEMBER_ID, regardless of its generation."""
     (leader,) = joined(kafka)
     answer = leader.sync(member_id="stranger", generation_id=77)
     assert (answer.error_code, answer.assignment) == (ErrorCode.UNKNOWN_MEMBER_ID, b"")
@@ -90,14 +90,14 @@ def test_sync_of_an_unknown_member(kafka: Kafka) -> None:
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupSync")
 def test_sync_of_an_unknown_group(kafka: Kafka) -> None:
-    """SyncGroup for a group that does not exist is UNKNOWN_MEMBER_ID."""
+    """SyncGroup for an unknown group returns UNKNOWN_MEMBER_ID."""
     member = Member(kafka, kafka.group(), id="stranger")
     assert member.sync(generation_id=1, protocol_name="range").error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
 @case(SyncGroupRequest, feature=FEATURE, why="GroupCoordinatorService.syncGroup")
 def test_sync_of_an_empty_group_id(kafka: Kafka) -> None:
-    """SyncGroup with an empty group id is INVALID_GROUP_ID."""
+    """SyncGroup with an empty group ID returns INVALID_GROUP_ID."""
     member = Member(kafka, "", id="me")
     assert member.sync(generation_id=1, protocol_name="range").error_code == ErrorCode.INVALID_GROUP_ID
 
@@ -105,7 +105,7 @@ def test_sync_of_an_empty_group_id(kafka: Kafka) -> None:
 @case(SyncGroupRequest, feature=FEATURE, why="ClassicGroup.validateMember")
 @pytest.mark.parametrize("step", [-1, 1])
 def test_sync_of_another_generation(kafka: Kafka, step: int) -> None:
-    """SyncGroup with a generation that is past or to come is ILLEGAL_GENERATION."""
+    """SyncGroup with an older or newer generation returns ILLEGAL_GENERATION."""
     (leader,) = joined(kafka)
     answer = leader.sync(generation_id=leader.generation + step)
     assert answer.error_code == ErrorCode.ILLEGAL_GENERATION
@@ -113,7 +113,7 @@ def test_sync_of_another_generation(kafka: Kafka, step: int) -> None:
 
 @case(SyncGroupRequest, versions="5+", feature=FEATURE, why="KIP-559")
 def test_the_protocol_is_told(kafka: Kafka) -> None:
-    """From v5 on the answer names the protocol type and the protocol."""
+    """From v5, the response has the protocol type and the protocol name."""
     (leader,) = joined(kafka)
     answer = leader.sync()
     assert (answer.error_code, answer.protocol_type, answer.protocol_name) == (0, "consumer", "range")
@@ -130,7 +130,7 @@ def test_the_protocol_is_told(kafka: Kafka) -> None:
     ],
 )
 def test_the_protocol_must_be_named(kafka: Kafka, wrong: dict[str, str | None]) -> None:
-    """From v5 on a request without protocol type or name, or with wrong ones, is INCONSISTENT_GROUP_PROTOCOL."""
+    """From v5, a null or mismatched protocol type or protocol name returns INCONSISTENT_GROUP_PROTOCOL."""
     (leader,) = joined(kafka)
     answer = leader.sync(**wrong)
     assert answer.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -139,7 +139,7 @@ def test_the_protocol_must_be_named(kafka: Kafka, wrong: dict[str, str | None]) 
 
 @case(SyncGroupRequest, versions="5+", feature=FEATURE, why="KIP-559; ClassicGroup.validateMember")
 def test_the_member_is_judged_before_the_protocol(kafka: Kafka) -> None:
-    """An old generation is ILLEGAL_GENERATION also where the protocol is not the group's."""
+    """ILLEGAL_GENERATION and UNKNOWN_MEMBER_ID take precedence over INCONSISTENT_GROUP_PROTOCOL."""
     (leader,) = joined(kafka)
     answer = leader.sync(generation_id=77, protocol_name="roundrobin")
     assert answer.error_code == ErrorCode.ILLEGAL_GENERATION
@@ -149,9 +149,14 @@ def test_the_member_is_judged_before_the_protocol(kafka: Kafka) -> None:
     )
 
 
-@case(SyncGroupRequest, versions="latest", feature=FEATURE, why="JoinGroup keeps what was assigned: none")
+@case(
+    SyncGroupRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="GroupMetadataManager.classicGroupSyncToClassicGroup",
+)
 def test_a_new_generation_begins_without_assignments(kafka: Kafka) -> None:
-    """A generation whose leader assigns nothing gives nothing, also where the one before gave something."""
+    """If the leader assigns nothing, members get empty assignments, not those of the previous generation."""
     first, second = stable(kafka, 2)
     first.send_join()
     second.notices_rebalance()
@@ -160,9 +165,14 @@ def test_a_new_generation_begins_without_assignments(kafka: Kafka) -> None:
     assert second.sync().assignment == b""
 
 
-@case(SyncGroupRequest, versions="latest", feature=FEATURE, why="offsets.topic: one record of the group")
+@case(
+    SyncGroupRequest,
+    versions="latest",
+    feature=FEATURE,
+    why="The group is stored as one record in __consumer_offsets",
+)
 def test_a_large_assignment(kafka: Kafka) -> None:
-    """An assignment of half a megabyte goes through, also in subscriptions of that size."""
+    """The broker accepts a 500 kB assignment for a member with a 200 kB subscription."""
     members = joined(kafka, 1, protocols={"range": subscription("any", user_data=bytes(200_000))})
     answer = members[0].sync({members[0].id: b"x" * 500_000})
     assert (answer.error_code, len(answer.assignment)) == (0, 500_000)

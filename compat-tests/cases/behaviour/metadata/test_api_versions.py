@@ -1,4 +1,4 @@
-"""ApiVersions: what every client asks first."""
+"""ApiVersions: version ranges, client software names, misrouted connections and feature levels."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FEATURE = "api versions"
 WHY = "KIP-511; ApiVersionsRequest, KafkaApis.handleApiVersionsRequest"
 MISROUTED = "KIP-1242; KafkaApis.handleApiVersionsRequest"
 API_VERSIONS, PRODUCE, FETCH, METADATA = 18, 0, 1, 3
-HIGHEST_AT = 6  # of the request's version in a frame with its length
+HIGHEST_AT = 6  # byte offset of the API version in a size-prefixed request
 
 
 def request(name: str = "conformance", version: str = "1.0") -> object:
@@ -25,7 +25,7 @@ def request(name: str = "conformance", version: str = "1.0") -> object:
 
 @case(ApiVersionsRequest, feature=FEATURE, why=WHY)
 def test_ranges(kafka: Kafka) -> None:
-    """Each API once, with a range that is none of an empty or a negative one, and what every broker serves is there."""
+    """The response lists each API once with a valid version range, including Produce, Fetch, Metadata and ApiVersions."""
     answer = kafka.ask(request())
     rows = {row.api_key: (row.min_version, row.max_version) for row in answer.api_keys}
     assert answer.error_code == 0
@@ -36,21 +36,21 @@ def test_ranges(kafka: Kafka) -> None:
 
 @case(ApiVersionsRequest, feature=FEATURE, why=WHY)
 def test_every_version_tells_the_same(kafka: Kafka) -> None:
-    """All versions of the request tell the same ranges."""
+    """Every version of ApiVersions returns the same version ranges."""
     rows = {row.api_key: (row.min_version, row.max_version) for row in kafka.ask(request()).api_keys}
     assert rows == kafka.subject.announced
 
 
-@case(ApiVersionsRequest, versions="1+", feature=FEATURE, why="no quota holds back a client's first request")
+@case(ApiVersionsRequest, versions="1+", feature=FEATURE, why="A client's first request is not throttled")
 def test_throttle_time(kafka: Kafka) -> None:
-    """The throttle time is 0."""
+    """throttle_time_ms is 0."""
     assert kafka.ask(request()).throttle_time_ms == 0
 
 
 @pytest.mark.parametrize("version", [None, 99, 32767], ids=["next", "99", "32767"])
 @case(feature=FEATURE, why=WHY)
 def test_a_version_too_high(kafka: Kafka, version: int | None) -> None:
-    """A version that the broker does not know answers v0: UNSUPPORTED_VERSION, with the range of ApiVersions alone."""
+    """An unsupported request version gets a v0 response with UNSUPPORTED_VERSION and only the range of ApiVersions."""
     low, high = kafka.subject.announced[API_VERSIONS]
     connection = kafka.connection()
     raw = bytearray(frame(request(), 3, 77, "conformance"))
@@ -65,7 +65,7 @@ def test_a_version_too_high(kafka: Kafka, version: int | None) -> None:
 
 @case(feature=FEATURE, why=WHY)
 def test_the_connection_goes_on_after_a_version_too_high(kafka: Kafka) -> None:
-    """After UNSUPPORTED_VERSION the client asks again on the same connection."""
+    """After UNSUPPORTED_VERSION, the client can retry ApiVersions on the same connection."""
     connection = kafka.connection()
     raw = bytearray(frame(request(), 3, 77, "conformance"))
     struct.pack_into(">h", raw, HIGHEST_AT, 99)
@@ -103,7 +103,9 @@ def test_the_connection_goes_on_after_a_version_too_high(kafka: Kafka) -> None:
 )
 @case(ApiVersionsRequest, versions="3+", feature=FEATURE, why="KIP-511; ApiVersionsRequest.isValid")
 def test_names_of_software_that_are_none(kafka: Kafka, name: str, version: str) -> None:
-    """A client software name or version that is no word answers INVALID_REQUEST and no ranges."""
+    """A client software name or version returns INVALID_REQUEST and no APIs unless it consists of ASCII letters,
+    digits, '-' and '.', and starts and ends with a letter or digit.
+    """
     api_version = kafka.version(ApiVersionsRequest)
     answer = kafka.connection().ask(request(name, version), api_version)
     assert answer.error_code == ErrorCode.INVALID_REQUEST
@@ -117,12 +119,12 @@ def test_names_of_software_that_are_none(kafka: Kafka, name: str, version: str) 
 )
 @case(ApiVersionsRequest, versions="3+", feature=FEATURE, why="KIP-511; ApiVersionsRequest.isValid")
 def test_names_of_software(kafka: Kafka, name: str) -> None:
-    """Letters, digits, dashes and dots make a name."""
+    """The broker accepts a client software name that consists of letters, digits, '-' and '.'."""
     assert kafka.ask(request(name)).error_code == 0
 
 
 def meant(cluster_id: str | None, node_id: int) -> Any:
-    """The request of a client that wants to reach this node of this cluster."""
+    """Build a request that names the cluster and node that the client expects to reach."""
     return ApiVersionsRequest(
         client_software_name="conformance",
         client_software_version="1",
@@ -132,7 +134,7 @@ def meant(cluster_id: str | None, node_id: int) -> Any:
 
 
 def refused(kafka: Kafka, node: int, *destinations: tuple[str | None, int]) -> set[int]:
-    """The errors of `node` for clients that want to reach these; an answer with an error has no ranges."""
+    """Return the error codes that `node` gives for these (cluster ID, node ID) pairs. An error must list no APIs."""
     version = kafka.version(ApiVersionsRequest)
     answers = [kafka.connection(to=node).ask(meant(*each), version) for each in destinations]
     assert not any(answer.error_code and answer.api_keys for answer in answers)
@@ -140,20 +142,20 @@ def refused(kafka: Kafka, node: int, *destinations: tuple[str | None, int]) -> s
 
 
 def somewhere(kafka: Kafka) -> tuple[str, int]:
-    """The cluster's id and that of one of its brokers."""
+    """Return the cluster ID and the ID of one broker."""
     return kafka.ask(MetadataRequest(topics=[])).cluster_id, next(iter(kafka.nodes))
 
 
 @case(ApiVersionsRequest, versions="5+", feature=FEATURE, why=MISROUTED)
 def test_the_broker_that_was_meant(kafka: Kafka) -> None:
-    """A client that names this broker and its cluster is answered as any."""
+    """A request with the receiving broker's cluster ID and node ID succeeds."""
     cluster, node = somewhere(kafka)
     assert refused(kafka, node, (cluster, node)) == {0}
 
 
 @case(ApiVersionsRequest, versions="5+", feature=FEATURE, why=MISROUTED)
 def test_another_broker_was_meant(kafka: Kafka) -> None:
-    """Another node of this cluster, and this node of another cluster, are REBOOTSTRAP_REQUIRED."""
+    """A request with a different cluster ID or a different node ID returns REBOOTSTRAP_REQUIRED."""
     cluster, node = somewhere(kafka)
     others = ((cluster, node + 1000), (cluster, -2), ("another-cluster", node), ("", node))
     assert refused(kafka, node, *others) == {ErrorCode.REBOOTSTRAP_REQUIRED}
@@ -161,14 +163,14 @@ def test_another_broker_was_meant(kafka: Kafka) -> None:
 
 @case(ApiVersionsRequest, versions="5+", feature=FEATURE, why=MISROUTED)
 def test_half_a_destination(kafka: Kafka) -> None:
-    """A cluster without a node, and a node without a cluster, are INVALID_REQUEST."""
+    """A cluster ID without a node ID, or a node ID without a cluster ID, returns INVALID_REQUEST."""
     cluster, node = somewhere(kafka)
     assert refused(kafka, node, (cluster, -1), (None, node)) == {ErrorCode.INVALID_REQUEST}
 
 
 @case(ApiVersionsRequest, versions="5+", feature=FEATURE, why=MISROUTED)
 def test_the_connection_goes_on_at_another_broker(kafka: Kafka) -> None:
-    """After REBOOTSTRAP_REQUIRED the connection is as good as before."""
+    """The connection remains usable after REBOOTSTRAP_REQUIRED."""
     connection, version = kafka.connection(), kafka.version(ApiVersionsRequest)
     assert connection.ask(meant("another-cluster", 0), version).error_code == ErrorCode.REBOOTSTRAP_REQUIRED
     assert connection.ask(request(), version).error_code == 0
@@ -177,7 +179,7 @@ def test_the_connection_goes_on_at_another_broker(kafka: Kafka) -> None:
 
 @case(ApiVersionsRequest, versions="3+", feature="features", why="KIP-584")
 def test_features_are_in_their_ranges(kafka: Kafka) -> None:
-    """Each finalized feature is a supported one (or of level 0 from v4 on), at a level in its range."""
+    """Each finalized feature has a valid level range, and its level is within the range that the broker supports."""
     answer = kafka.ask(request())
     supported = {each.name: (each.min_version, each.max_version) for each in answer.supported_features}
     for each in answer.finalized_features:
@@ -191,14 +193,14 @@ def test_features_are_in_their_ranges(kafka: Kafka) -> None:
     ApiVersionsRequest, versions="3+", feature="features", why="KIP-584", needs=(Feature("metadata.version"),)
 )
 def test_features_have_an_epoch(kafka: Kafka) -> None:
-    """Finalized features come with an epoch that never goes back."""
+    """finalized_features_epoch is non-negative and never decreases."""
     first, second = kafka.ask(request()), kafka.ask(request())
     assert 0 <= first.finalized_features_epoch <= second.finalized_features_epoch
 
 
 @case(ApiVersionsRequest, versions="3", feature="features", why="KIP-1022")
 def test_features_of_v3_start_at_1(kafka: Kafka) -> None:
-    """v3 leaves out supported features whose range begins at 0, for clients cannot read them."""
+    """v3 omits supported features whose minimum version is 0, because v3 clients cannot parse them."""
     assert all(each.min_version >= 1 for each in kafka.ask(request()).supported_features)
 
 
@@ -206,11 +208,11 @@ def test_features_of_v3_start_at_1(kafka: Kafka) -> None:
     ApiVersionsRequest, versions="4+", feature="features", why="KIP-1022", needs=(Feature("group.version"),)
 )
 def test_features_of_v4_start_at_0(kafka: Kafka) -> None:
-    """From v4 on features whose range begins at 0 are told."""
+    """From v4, the response includes supported features whose minimum version is 0."""
     assert 0 in {each.min_version for each in kafka.ask(request()).supported_features}
 
 
 @case(ApiVersionsRequest, versions="3+", feature="features", why="KIP-866")
 def test_no_migration(kafka: Kafka) -> None:
-    """A broker that does not migrate from ZooKeeper says so."""
+    """zk_migration_ready is false on a broker that is not migrating from ZooKeeper."""
     assert kafka.ask(request()).zk_migration_ready is False

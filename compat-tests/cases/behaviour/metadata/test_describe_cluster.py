@@ -1,4 +1,4 @@
-"""DescribeCluster: brokers, controller and cluster id, apart from topics (KIP-700)."""
+"""DescribeCluster (KIP-700): brokers, controller and cluster ID."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NOT_ASKED = -(2**31)
 
 @case(DescribeClusterRequest, feature=FEATURE, why=WHY)
 def test_the_cluster(kafka: Kafka) -> None:
-    """The brokers with their addresses, none of them fenced, and no error."""
+    """The response lists every broker with its address and as not fenced, and names one of them as the controller."""
     answer = kafka.ask(DescribeClusterRequest())
     assert (answer.error_code, answer.error_message, answer.endpoint_type) == (0, None, BROKERS)
     assert {each.broker_id: (each.host, each.port) for each in answer.brokers} == kafka.subject.nodes
@@ -27,7 +27,7 @@ def test_the_cluster(kafka: Kafka) -> None:
 
 @case(DescribeClusterRequest, feature=FEATURE, why=WHY, also=(MetadataRequest,))
 def test_the_same_cluster_as_in_metadata(kafka: Kafka) -> None:
-    """Cluster id and brokers are those of Metadata."""
+    """DescribeCluster returns the same cluster ID and broker IDs as Metadata."""
     answer, metadata = kafka.ask(DescribeClusterRequest()), kafka.ask(MetadataRequest(topics=[]))
     assert answer.cluster_id == metadata.cluster_id
     assert {each.broker_id for each in answer.brokers} == {each.node_id for each in metadata.brokers}
@@ -35,7 +35,7 @@ def test_the_same_cluster_as_in_metadata(kafka: Kafka) -> None:
 
 @case(DescribeClusterRequest, feature="authorized operations", why="KIP-430, KIP-700")
 def test_operations(kafka: Kafka) -> None:
-    """The cluster's operations come only when they are asked for: a bit for each AclOperation."""
+    """cluster_authorized_operations is an AclOperation bit field if requested, and -2147483648 otherwise."""
     assert kafka.ask(DescribeClusterRequest()).cluster_authorized_operations == NOT_ASKED
     asked = kafka.ask(DescribeClusterRequest(include_cluster_authorized_operations=True))
     assert asked.cluster_authorized_operations not in (NOT_ASKED, -1)
@@ -49,7 +49,7 @@ def test_operations(kafka: Kafka) -> None:
     why="KIP-919; AuthHelper.computeDescribeClusterResponse",
 )
 def test_controllers_are_not_here(kafka: Kafka) -> None:
-    """A broker that is asked for controllers answers MISMATCHED_ENDPOINT_TYPE, with a text and no brokers."""
+    """Requesting the controller endpoint type from a broker returns MISMATCHED_ENDPOINT_TYPE, a message and no brokers."""
     answer = kafka.ask(DescribeClusterRequest(endpoint_type=CONTROLLERS))
     assert answer.error_code == ErrorCode.MISMATCHED_ENDPOINT_TYPE
     assert answer.error_message
@@ -64,7 +64,7 @@ def test_controllers_are_not_here(kafka: Kafka) -> None:
     why="KIP-919; AuthHelper.computeDescribeClusterResponse",
 )
 def test_unknown_endpoint_type(kafka: Kafka, kind: int) -> None:
-    """An endpoint type that nobody knows answers UNSUPPORTED_ENDPOINT_TYPE, with a text and no brokers."""
+    """An unknown endpoint type returns UNSUPPORTED_ENDPOINT_TYPE, an error message and no brokers."""
     answer = kafka.ask(DescribeClusterRequest(endpoint_type=kind))
     assert answer.error_code == ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
     assert answer.error_message
@@ -73,7 +73,7 @@ def test_unknown_endpoint_type(kafka: Kafka, kind: int) -> None:
 
 @case(DescribeClusterRequest, versions="2+", feature=FEATURE, why="KIP-1073")
 def test_fenced_brokers(kafka: Kafka) -> None:
-    """With fenced brokers included the live ones are still there, and say that they are not fenced."""
+    """With include_fenced_brokers, exactly the live brokers are marked as not fenced."""
     answer = kafka.ask(DescribeClusterRequest(include_fenced_brokers=True))
     live = {each.broker_id for each in answer.brokers if not each.is_fenced}
     assert live == set(kafka.subject.nodes)

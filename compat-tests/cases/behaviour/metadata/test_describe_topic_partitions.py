@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions: topics in portions, by a cursor (KIP-966)."""
+"""DescribeTopicPartitions (KIP-966): topic metadata with cursor-based pagination."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def described(kafka: Kafka, *names: str, limit: int = 2000, cursor: tuple[str, i
 
 
 def pages(answer: Any) -> list[tuple[str, list[int]]]:
-    """(topic, its partitions) of an answer."""
+    """Return the (topic name, partition indexes) pairs of a response."""
     return [(row.name, [each.partition_index for each in row.partitions]) for row in answer.topics]
 
 
@@ -33,14 +33,16 @@ def next_of(answer: Any) -> tuple[str, int] | None:
 
 
 def pair(kafka: Kafka) -> tuple[Topic, Topic]:
-    """Two topics in the order of their names, of 3 and of 2 partitions."""
+    """Create two topics, in name order, with 3 and 2 partitions."""
     base = kafka.name("pages")
     return kafka.topic(3, name=f"{base}-a"), kafka.topic(2, name=f"{base}-b")
 
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_the_whole_topic(kafka: Kafka) -> None:
-    """A topic with id, partitions, leaders, and nothing known of eligible leaders."""
+    """A new topic is described with its ID and each partition's leader, replicas and ISR, and no eligible leader
+    replicas.
+    """
     topic = kafka.topic(2)
     (row,) = described(kafka, topic.name).topics
     assert (row.error_code, row.name, bytes(row.topic_id)) == (0, topic.name, topic.id)
@@ -55,7 +57,7 @@ def test_the_whole_topic(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_order(kafka: Kafka) -> None:
-    """Topics come in the order of their names, however they were asked for, each once; all fit, so there is no cursor."""
+    """Topics are sorted by name and listed once. If all partitions fit in the response, next_cursor is null."""
     first, second = pair(kafka)
     answer = described(kafka, second.name, first.name, second.name)
     assert pages(answer) == [(first.name, [0, 1, 2]), (second.name, [0, 1])]
@@ -76,7 +78,7 @@ def test_order(kafka: Kafka) -> None:
 def test_limit(
     kafka: Kafka, limit: int, first: list[int], rest: list[int] | None, following: str | None
 ) -> None:
-    """No more partitions than the limit, and a cursor that names the next one, of this topic or the one behind it."""
+    """The response has at most response_partition_limit partitions, and next_cursor points to the first one omitted."""
     topics = pair(kafka)
     answer = described(kafka, *(topic.name for topic in topics), limit=limit)
     expected = [(topics[0].name, first)] + ([(topics[1].name, rest)] if rest else [])
@@ -87,7 +89,7 @@ def test_limit(
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_portion_by_portion(kafka: Kafka) -> None:
-    """Whoever follows the cursor sees every partition once."""
+    """A client that follows next_cursor receives every partition exactly once."""
     topics = pair(kafka)
     seen: list[tuple[str, int]] = []
     cursor = None
@@ -102,7 +104,7 @@ def test_portion_by_portion(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_cursor(kafka: Kafka) -> None:
-    """A cursor begins in the middle of a topic and leaves out the topics before."""
+    """The response starts at the cursor's topic and partition and omits everything before it."""
     first, second = pair(kafka)
     names = (first.name, second.name)
     assert pages(described(kafka, *names, cursor=(first.name, 2))) == [
@@ -114,7 +116,7 @@ def test_cursor(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_cursor_behind_the_partitions(kafka: Kafka) -> None:
-    """A cursor behind a topic's last partition gives the topic without partitions, and goes on."""
+    """A cursor after a topic's last partition returns that topic with no partitions, followed by the next topics."""
     first, second = pair(kafka)
     answer = described(kafka, first.name, second.name, cursor=(first.name, 9))
     assert pages(answer) == [(first.name, []), (second.name, [0, 1])]
@@ -123,7 +125,7 @@ def test_cursor_behind_the_partitions(kafka: Kafka) -> None:
 @pytest.mark.parametrize("limit", [0, -1])
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_no_limit(kafka: Kafka, limit: int) -> None:
-    """A limit below 1 counts as 1."""
+    """A response_partition_limit below 1 is treated as 1."""
     topic = kafka.topic(2)
     answer = described(kafka, topic.name, limit=limit)
     assert (pages(answer), next_of(answer)) == ([(topic.name, [0])], (topic.name, 1))
@@ -131,14 +133,14 @@ def test_no_limit(kafka: Kafka, limit: int) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_large_limit(kafka: Kafka) -> None:
-    """A limit above the broker's own is no error."""
+    """A response_partition_limit above the broker's own limit is not an error."""
     topic = kafka.topic(2)
     assert pages(described(kafka, topic.name, limit=2**31 - 1)) == [(topic.name, [0, 1])]
 
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_negative_cursor(kafka: Kafka) -> None:
-    """A negative partition in the cursor answers INVALID_REQUEST for each topic."""
+    """A cursor with a negative partition index returns INVALID_REQUEST for each topic."""
     topic = kafka.topic()
     (row,) = described(kafka, topic.name, cursor=(topic.name, -1)).topics
     assert (row.error_code, list(row.partitions)) == (ErrorCode.INVALID_REQUEST, [])
@@ -146,7 +148,7 @@ def test_negative_cursor(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_cursor_of_another_topic(kafka: Kafka) -> None:
-    """A cursor in a topic that was not asked for answers INVALID_REQUEST for each topic."""
+    """A cursor whose topic is not in the request returns INVALID_REQUEST for each topic."""
     first, second = pair(kafka)
     (row,) = described(kafka, second.name, cursor=(first.name, 0)).topics
     assert row.error_code == ErrorCode.INVALID_REQUEST
@@ -154,7 +156,7 @@ def test_cursor_of_another_topic(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION, and the others are there."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION without affecting the other topics."""
     first, _ = pair(kafka)
     missing = first.name + "-zzz"
     rows = {row.name: row for row in described(kafka, first.name, missing).topics}
@@ -165,14 +167,14 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why="Topic.validate")
 def test_invalid_name(kafka: Kafka) -> None:
-    """A name that no topic may have answers INVALID_TOPIC_EXCEPTION."""
+    """An invalid topic name returns INVALID_TOPIC_EXCEPTION."""
     (row,) = described(kafka, "a b").topics
     assert row.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_all_topics(kafka: Kafka) -> None:
-    """No names mean all topics, in the order of their names."""
+    """An empty topic list returns all topics, sorted by name."""
     topic = kafka.topic()
     names, cursor = [], None
     for _ in range(50):
@@ -187,6 +189,6 @@ def test_all_topics(kafka: Kafka) -> None:
 
 @case(DescribeTopicPartitionsRequest, feature="authorized operations", why="KIP-430, KIP-966")
 def test_operations(kafka: Kafka) -> None:
-    """The operations that the client may do on the topic always come."""
+    """The response always includes topic_authorized_operations."""
     (row,) = described(kafka, kafka.topic().name).topics
     assert row.topic_authorized_operations > 0

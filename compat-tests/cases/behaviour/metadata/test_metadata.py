@@ -1,4 +1,4 @@
-"""Metadata: brokers, topics, who leads what."""
+"""Metadata: brokers, topic selection, auto-creation, topic IDs and authorized operations."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 FEATURE = "metadata"
 WHY = "KafkaApis.handleTopicMetadataRequest"
 IDS_FROM, ASKED_BY_ID_FROM = 10, 12
-NOT_ASKED = -(2**31)  # of authorized operations
+NOT_ASKED = -(2**31)  # authorized operations that were not requested
 DESCRIBE = 8  # AclOperation
 NO_ID = bytes(16)
 
@@ -30,7 +30,7 @@ def by_id(*ids: bytes) -> list[Any]:
 
 
 def ask(kafka: Kafka, topics: list[Any] | None, **options: Any) -> Any:
-    """An answer to a request that creates no topics (where the version can say so)."""
+    """Send Metadata, by default with allow_auto_topic_creation=false (v4+)."""
     options = {"allow_auto_topic_creation": False} | options
     return kafka.ask(MetadataRequest(topics=topics, **options))
 
@@ -45,21 +45,21 @@ def one(kafka: Kafka, topics: list[Any], **options: Any) -> Any:
 
 @case(MetadataRequest, feature=FEATURE, why=WHY)
 def test_brokers(kafka: Kafka) -> None:
-    """Every answer names the brokers, with addresses that can be reached."""
+    """The response lists all brokers with their advertised addresses, even if no topics are requested."""
     answer = ask(kafka, [])
     assert {broker.node_id: (broker.host, broker.port) for broker in answer.brokers} == kafka.subject.nodes
 
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_controller(kafka: Kafka) -> None:
-    """From v1 the controller's id is told: that of a broker in the list."""
+    """From v1, controller_id is the ID of one of the listed brokers."""
     answer = ask(kafka, [])
     assert answer.controller_id in {broker.node_id for broker in answer.brokers}
 
 
 @case(MetadataRequest, versions="2+", feature=FEATURE, why=WHY)
 def test_cluster_id(kafka: Kafka) -> None:
-    """From v2 the cluster's id is told, always the same: 22 characters of URL-safe base64."""
+    """From v2, the response has a stable cluster ID of 22 characters (a base64-encoded UUID)."""
     first, second = ask(kafka, []), ask(kafka, [])
     assert first.cluster_id == second.cluster_id
     assert len(first.cluster_id) == 22
@@ -67,37 +67,37 @@ def test_cluster_id(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="13+", feature=FEATURE, why="KIP-1102")
 def test_no_error_of_the_whole(kafka: Kafka) -> None:
-    """From v13 the answer has an error code of its own, which is 0."""
+    """From v13, a successful response has a top-level error code of 0."""
     assert ask(kafka, []).error_code == 0
 
 
-# --- which topics
+# --- topic selection
 
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_null_is_all_topics(kafka: Kafka) -> None:
-    """From v1 null asks for all topics."""
+    """From v1, a null topic list returns all topics."""
     first, second = kafka.topic(), kafka.topic()
     assert {first.name, second.name} <= {row.name for row in ask(kafka, None).topics}
 
 
 @case(MetadataRequest, versions="1+", feature=FEATURE, why=WHY)
 def test_an_empty_list_is_none(kafka: Kafka) -> None:
-    """From v1 an empty list asks for no topics."""
+    """From v1, an empty topic list returns no topics."""
     kafka.topic()
     assert not ask(kafka, []).topics
 
 
 @case(MetadataRequest, versions="0", feature=FEATURE, why=WHY)
 def test_an_empty_list_was_all(kafka: Kafka) -> None:
-    """In v0 an empty list asks for all topics."""
+    """In v0, an empty topic list returns all topics."""
     topic = kafka.topic()
     assert topic.name in {row.name for row in ask(kafka, []).topics}
 
 
 @case(MetadataRequest, feature=FEATURE, why=WHY)
 def test_the_whole_topic(kafka: Kafka, version: int) -> None:
-    """A topic comes with its partitions: leader, epoch, replicas, those in sync, none offline."""
+    """A topic is returned with each partition's leader, leader epoch, replicas, ISR and offline replicas."""
     topic = kafka.topic(3)
     row = one(kafka, by_name(topic.name))
     assert (row.error_code, row.name, row.is_internal) == (0, topic.name, False)
@@ -112,31 +112,31 @@ def test_the_whole_topic(kafka: Kafka, version: int) -> None:
 
 @case(MetadataRequest, feature=FEATURE, why=WHY)
 def test_a_topic_named_twice(kafka: Kafka) -> None:
-    """A topic named twice is answered once."""
+    """A topic that appears twice in the request is returned once."""
     topic = kafka.topic()
     assert one(kafka, by_name(topic.name, topic.name)).error_code == 0
 
 
 @case(MetadataRequest, feature=FEATURE, why=WHY)
 def test_several_topics(kafka: Kafka) -> None:
-    """Each topic is answered, those that exist and, from v4 without being created, those that do not."""
+    """Each requested topic is returned with all of its partitions."""
     first, second = kafka.topic(), kafka.topic(2)
     rows = {row.name: row for row in ask(kafka, by_name(first.name, second.name)).topics}
     assert {name: len(row.partitions) for name, row in rows.items()} == {first.name: 1, second.name: 2}
 
 
-@case(MetadataRequest, versions="4+", feature=FEATURE, why="KIP-204")
+@case(MetadataRequest, versions="4+", feature=FEATURE, why="KAFKA-5291")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION with its name, no id and no partitions."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION with its name, a zero topic ID and no partitions."""
     name = kafka.name("nowhere")
     row = one(kafka, by_name(name))
     assert (row.error_code, row.name) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, name)
     assert (bytes(row.topic_id), row.is_internal, list(row.partitions)) == (NO_ID, False, [])
 
 
-@case(MetadataRequest, versions="4+", feature=FEATURE, why="KIP-204")
+@case(MetadataRequest, versions="4+", feature=FEATURE, why="KAFKA-5291")
 def test_nothing_is_created_against_the_clients_will(kafka: Kafka) -> None:
-    """Without allow_auto_topic_creation a topic is unknown each time."""
+    """With allow_auto_topic_creation=false, the broker does not create an unknown topic."""
     name = kafka.name("nowhere")
     for _ in range(2):
         assert one(kafka, by_name(name)).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -149,7 +149,7 @@ def test_nothing_is_created_against_the_clients_will(kafka: Kafka) -> None:
 )
 @case(MetadataRequest, feature=FEATURE, why="Topic.validate; KafkaApis.getTopicMetadata")
 def test_invalid_names(kafka: Kafka, name: str) -> None:
-    """A name that no topic may have answers INVALID_TOPIC_EXCEPTION, whether topics may be created or not."""
+    """An invalid topic name returns INVALID_TOPIC_EXCEPTION, regardless of allow_auto_topic_creation."""
     for allowed in (False, True):
         row = one(kafka, by_name(name), allow_auto_topic_creation=allowed)
         assert (row.error_code, row.name) == (ErrorCode.INVALID_TOPIC_EXCEPTION, name)
@@ -157,7 +157,7 @@ def test_invalid_names(kafka: Kafka, name: str) -> None:
 
 @case(MetadataRequest, versions="4+", feature=FEATURE, why="Topic.validate: up to 249 characters")
 def test_the_longest_name(kafka: Kafka) -> None:
-    """A name of 249 characters is allowed: its topic is only unknown."""
+    """An unknown topic name of 249 characters is valid and returns UNKNOWN_TOPIC_OR_PARTITION."""
     name = kafka.name("n").ljust(249, "x")
     assert one(kafka, by_name(name)).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
@@ -170,7 +170,9 @@ def test_the_longest_name(kafka: Kafka) -> None:
     differs="auto-created-at-once",
 )
 def test_auto_creation(kafka: Kafka, version: int) -> None:
-    """A topic that may be created answers a code to ask again, and soon it is there, with num.partitions."""
+    """With auto-creation enabled, an unknown topic is created with num.partitions partitions. The first response can be
+    a retriable error.
+    """
     name = kafka.name("auto")
     kafka.subject.topics.append(name)
     first = one(kafka, by_name(name), allow_auto_topic_creation=True)
@@ -185,7 +187,7 @@ def test_auto_creation(kafka: Kafka, version: int) -> None:
 
 @case(MetadataRequest, versions="1+", feature="internal topics", why="Topic.isInternal")
 def test_internal_topics(kafka: Kafka) -> None:
-    """The topic of the committed offsets says that it is internal."""
+    """__consumer_offsets is marked as internal and has offsets.topic.num.partitions partitions."""
     kafka.group()
     row = one(kafka, by_name("__consumer_offsets"))
     assert (row.error_code, row.is_internal) == (0, True)
@@ -196,17 +198,17 @@ def test_internal_topics(kafka: Kafka) -> None:
     MetadataRequest,
     versions="latest",
     feature="internal topics",
-    why="Topic.isInternal: only the broker's own names",
+    why="Topic.isInternal matches a fixed set of names",
 )
 def test_two_underscores_are_not_internal(kafka: Kafka) -> None:
-    """A topic is not internal because its name begins with two underscores."""
+    """A user topic whose name starts with two underscores is not marked as internal."""
     topic = kafka.topic(name=kafka.name("__mine"))
     assert not one(kafka, by_name(topic.name)).is_internal
 
 
 @case(MetadataRequest, versions="latest", feature=FEATURE, why=WHY, also=(DeleteTopicsRequest,))
 def test_a_deleted_topic(kafka: Kafka) -> None:
-    """A deleted topic is unknown, by name and by id."""
+    """A deleted topic returns UNKNOWN_TOPIC_OR_PARTITION by name and UNKNOWN_TOPIC_ID by ID."""
     topic = kafka.topic()
     deletion = DeleteTopicsRequest(
         topics=[DeleteTopicState(name=topic.name)], topic_names=[topic.name], timeout_ms=10_000
@@ -224,7 +226,7 @@ def test_a_deleted_topic(kafka: Kafka) -> None:
     also=(DeleteTopicsRequest, CreateTopicsRequest),
 )
 def test_a_topic_made_anew_has_another_id(kafka: Kafka) -> None:
-    """A topic of the same name, made after the first one was deleted, has another id."""
+    """A topic that is deleted and recreated gets a new topic ID."""
     topic = kafka.topic()
     deletion = DeleteTopicsRequest(
         topics=[DeleteTopicState(name=topic.name)], topic_names=[topic.name], timeout_ms=10_000
@@ -236,16 +238,16 @@ def test_a_topic_made_anew_has_another_id(kafka: Kafka) -> None:
 
 
 def made_again(kafka: Kafka, topic: Topic) -> Topic | None:
-    """The topic, as soon as the broker has done with the old one. An AssertionError: not yet."""
+    """Recreate the topic. Raises AssertionError while the broker is still deleting the old one."""
     return kafka.topic(name=topic.name)
 
 
-# --- topic ids
+# --- topic IDs
 
 
 @case(MetadataRequest, versions="12+", feature="topic ids", why="KIP-516")
 def test_by_id(kafka: Kafka) -> None:
-    """From v12 a topic can be asked for by its id, and is answered with name and id."""
+    """From v12, a topic can be requested by ID, and the response has both its name and its ID."""
     topic = kafka.topic(2)
     row = one(kafka, by_id(topic.id))
     assert (row.error_code, row.name, bytes(row.topic_id)) == (0, topic.name, topic.id)
@@ -254,7 +256,7 @@ def test_by_id(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="12+", feature="topic ids", why="KIP-516")
 def test_unknown_id(kafka: Kafka) -> None:
-    """An id that no topic has answers UNKNOWN_TOPIC_ID with the id, name null and no partitions."""
+    """An unknown topic ID returns UNKNOWN_TOPIC_ID with that ID, a null name and no partitions."""
     wanted = os.urandom(16)
     row = one(kafka, by_id(wanted))
     assert (row.error_code, row.name, bytes(row.topic_id)) == (ErrorCode.UNKNOWN_TOPIC_ID, None, wanted)
@@ -263,7 +265,7 @@ def test_unknown_id(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="12+", feature="topic ids", why="KIP-516")
 def test_known_and_unknown_ids(kafka: Kafka) -> None:
-    """An unknown id does not keep the others."""
+    """An unknown topic ID does not affect the other topics in the request."""
     topic = kafka.topic()
     rows = {bytes(row.topic_id): row.error_code for row in ask(kafka, by_id(topic.id, b"\1" * 16)).topics}
     assert rows == {topic.id: 0, b"\1" * 16: ErrorCode.UNKNOWN_TOPIC_ID}
@@ -271,7 +273,7 @@ def test_known_and_unknown_ids(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="12+", feature="topic ids", why="KIP-516; MetadataRequest.topicIds")
 def test_an_id_with_a_name(kafka: Kafka) -> None:
-    """Where both are given the id counts, even with the name of nobody."""
+    """If an entry has both a topic ID and a name, the broker uses the ID and ignores the name."""
     topic = kafka.topic()
     wanted = [MetadataRequestTopic(topic_id=topic.id, name="nobody")]
     row = one(kafka, wanted)
@@ -285,7 +287,7 @@ def test_an_id_with_a_name(kafka: Kafka) -> None:
     why="KIP-516; KafkaApis.handleTopicMetadataRequest",
 )
 def test_ids_too_early(kafka: Kafka) -> None:
-    """v10 and v11 can write ids and null names, but answer INVALID_REQUEST to them, for all topics of the request."""
+    """In v10 and v11, a topic ID or a null name returns INVALID_REQUEST for every topic in the request."""
     topic = kafka.topic()
     for wanted in (by_id(topic.id), [MetadataRequestTopic(name=None)]):
         rows = ask(kafka, [*wanted, *by_name(topic.name)]).topics
@@ -298,7 +300,7 @@ def test_ids_too_early(kafka: Kafka) -> None:
 
 @case(MetadataRequest, feature="authorized operations", why="KIP-430")
 def test_operations_that_nobody_asked_for(kafka: Kafka) -> None:
-    """What was not asked for has the value that means so."""
+    """Topic and cluster authorized operations are -2147483648 unless the request asks for them."""
     topic = kafka.topic()
     answer = ask(kafka, by_name(topic.name))
     assert answer.topics[0].topic_authorized_operations == NOT_ASKED
@@ -312,17 +314,17 @@ def test_operations_that_nobody_asked_for(kafka: Kafka) -> None:
     why="KIP-430; AuthHelper.authorizedOperations",
 )
 def test_operations_on_a_topic(kafka: Kafka) -> None:
-    """From v8 a topic's operations can be asked for: a bit for each AclOperation; who sees the topic may describe it."""
+    """From v8, topic_authorized_operations is an AclOperation bit field that includes DESCRIBE for a visible topic."""
     topic = kafka.topic()
     row = one(kafka, by_name(topic.name), include_topic_authorized_operations=True)
     assert row.topic_authorized_operations > 0
     assert row.topic_authorized_operations & (1 << DESCRIBE)
-    assert not row.topic_authorized_operations & 0b111  # UNKNOWN, ANY and ALL are no operations
+    assert not row.topic_authorized_operations & 0b111  # UNKNOWN, ANY and ALL are never set
 
 
 @case(MetadataRequest, versions="8-10", feature="authorized operations", why="KIP-430, KIP-700")
 def test_operations_on_the_cluster(kafka: Kafka) -> None:
-    """From v8 to v10 the cluster's operations can be asked for (later by DescribeCluster)."""
+    """In v8 to v10, cluster_authorized_operations is returned on request as an AclOperation bit field."""
     answer = ask(kafka, [], include_cluster_authorized_operations=True)
     assert answer.cluster_authorized_operations not in (NOT_ASKED, -1)
     assert not answer.cluster_authorized_operations & 0b111
@@ -330,7 +332,7 @@ def test_operations_on_the_cluster(kafka: Kafka) -> None:
 
 @case(MetadataRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_every_broker_says_the_same(kafka: Kafka) -> None:
-    """All brokers of the cluster give the same leaders and the same cluster id."""
+    """All brokers return the same partition leaders and the same cluster ID."""
     topic = kafka.topic(3)
     answers = [
         kafka.ask(MetadataRequest(topics=by_name(topic.name), allow_auto_topic_creation=False), to=node)

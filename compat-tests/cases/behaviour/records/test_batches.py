@@ -1,4 +1,4 @@
-"""What a record batch must be to be stored, and what becomes of it."""
+"""Record batch validation, compression and size limits in Produce."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FEATURE = "record batches"
 
 
 def refused(kafka: Kafka, data: bytes | None, code: ErrorCode, **configs: Any) -> None:
-    """These bytes answer this code with base offset -1, and nothing of them is stored."""
+    """Assert that producing `data` returns `code` with base offset -1 and appends nothing."""
     topic = kafka.topic(**configs)
     row = kafka.produce(topic, records=data)
     assert (ErrorCode(row.error_code), row.base_offset) == (code, -1)
@@ -26,26 +26,26 @@ def refused(kafka: Kafka, data: bytes | None, code: ErrorCode, **configs: Any) -
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="ProduceRequest.validateRecords")
 def test_no_batch(kafka: Kafka) -> None:
-    """Empty records answer INVALID_RECORD."""
+    """A records field of zero bytes returns INVALID_RECORD."""
     refused(kafka, b"", ErrorCode.INVALID_RECORD)
 
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="ProduceRequest.validateRecords")
 def test_two_batches(kafka: Kafka) -> None:
-    """Two batches for one partition answer INVALID_RECORD, and neither is stored."""
+    """Two batches for one partition return INVALID_RECORD, and neither is appended."""
     refused(kafka, batch(b"a") + batch(b"b"), ErrorCode.INVALID_RECORD)
 
 
 @pytest.mark.parametrize("size", [1, 16, 60])
 @case(ProduceRequest, versions="8+", feature=FEATURE, why="ByteBufferLogInputStream.nextBatch")
 def test_half_a_batch(kafka: Kafka, size: int) -> None:
-    """The beginning of a batch alone is no batch: INVALID_RECORD."""
+    """A truncated batch returns INVALID_RECORD."""
     refused(kafka, batch(b"a" * 50)[:size], ErrorCode.INVALID_RECORD)
 
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="MemoryRecords.validBytes")
 def test_half_a_batch_behind_a_whole_one(kafka: Kafka) -> None:
-    """What is cut off behind a whole batch is dropped, and the batch stored."""
+    """If a partial batch follows a complete one, the broker appends the complete batch and discards the rest."""
     topic = kafka.topic()
     row = kafka.produce(topic, records=batch(b"a") + batch(b"b" * 100)[:80])
     assert (row.error_code, row.base_offset) == (0, 0)
@@ -55,21 +55,21 @@ def test_half_a_batch_behind_a_whole_one(kafka: Kafka) -> None:
 @pytest.mark.parametrize("magic", [0, 1])
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="ProduceRequest.validateRecords")
 def test_old_magic(kafka: Kafka, magic: int) -> None:
-    """Message formats v0 and v1 are not for Produce v3 and up: INVALID_RECORD."""
+    """From Produce v3, message formats v0 and v1 return INVALID_RECORD."""
     refused(kafka, changed(batch(b"a"), 16, ">b", magic, crc=False), ErrorCode.INVALID_RECORD)
 
 
 @pytest.mark.parametrize("magic", [3, 127, -1])
 @case(ProduceRequest, versions="9+", feature=FEATURE, why="ByteBufferLogInputStream.nextBatchSize")
 def test_unknown_magic(kafka: Kafka, magic: int) -> None:
-    """A magic that nobody knows answers CORRUPT_MESSAGE."""
+    """An unknown magic byte returns CORRUPT_MESSAGE."""
     refused(kafka, changed(batch(b"a"), 16, ">b", magic, crc=False), ErrorCode.CORRUPT_MESSAGE)
 
 
 @pytest.mark.parametrize("length", [-1, 0, 13, 48])
 @case(ProduceRequest, versions="9+", feature=FEATURE, why="ByteBufferLogInputStream.nextBatchSize")
 def test_a_length_below_any_batch(kafka: Kafka, length: int) -> None:
-    """A batch that announces less than its header takes answers CORRUPT_MESSAGE."""
+    """A batch length that is smaller than the batch header returns CORRUPT_MESSAGE."""
     refused(kafka, changed(batch(b"a"), 8, ">i", length, crc=False), ErrorCode.CORRUPT_MESSAGE)
 
 
@@ -81,7 +81,7 @@ def test_a_length_below_any_batch(kafka: Kafka, length: int) -> None:
     why="DefaultRecordBatch.ensureValid; UnifiedLog.analyzeAndValidateRecords",
 )
 def test_wrong_checksum(kafka: Kafka, at: int) -> None:
-    """One wrong bit, in the header or the records, answers CORRUPT_MESSAGE."""
+    """A CRC mismatch, from one flipped bit in the batch header or the records, returns CORRUPT_MESSAGE."""
     data = bytearray(batch(b"a" * 20))
     data[at] ^= 0x10
     refused(kafka, bytes(data), ErrorCode.CORRUPT_MESSAGE)
@@ -91,10 +91,10 @@ def test_wrong_checksum(kafka: Kafka, at: int) -> None:
     ProduceRequest,
     versions="3+",
     feature=FEATURE,
-    why="DefaultRecordBatch: the checksum begins at the attributes",
+    why="DefaultRecordBatch: the CRC does not cover the partition leader epoch",
 )
 def test_leader_epoch_is_not_checked(kafka: Kafka) -> None:
-    """The leader epoch that a producer writes is not looked at: the broker writes its own."""
+    """The broker overwrites the producer's partition_leader_epoch with its own leader epoch."""
     topic = kafka.topic()
     assert kafka.produce(topic, b"a", leader_epoch=77).error_code == 0
     (header,) = batches_in(kafka.fetch(topic).records)
@@ -103,20 +103,20 @@ def test_leader_epoch_is_not_checked(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="UnifiedLog.analyzeAndValidateRecords")
 def test_base_offset_must_be_0(kafka: Kafka) -> None:
-    """A batch that names another base offset than 0 answers INVALID_RECORD."""
+    """A batch whose base offset is not 0 returns INVALID_RECORD."""
     refused(kafka, batch(b"a", base_offset=5), ErrorCode.INVALID_RECORD)
 
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="LogValidator.validateBatch")
 def test_count_and_last_offset(kafka: Kafka) -> None:
-    """A count that does not agree with the last offset delta answers INVALID_RECORD."""
+    """A record count that does not match the last offset delta returns INVALID_RECORD."""
     refused(kafka, changed(batch(b"a", b"b"), COUNT_AT, ">i", 1), ErrorCode.INVALID_RECORD)
 
 
 @pytest.mark.parametrize("count", [0, -1])
 @case(ProduceRequest, versions="7+", feature=FEATURE, why="LogValidator.validateBatch")
 def test_no_records_in_the_batch(kafka: Kafka, count: int) -> None:
-    """A batch that has no record answers INVALID_RECORD."""
+    """A batch with a record count of 0 or less returns INVALID_RECORD."""
     empty = batch(b"a")[:HEADER_SIZE]
     empty = changed(empty, 8, ">i", HEADER_SIZE - 12, crc=False)
     empty = changed(empty, LAST_OFFSET_DELTA_AT, ">i", count - 1)
@@ -125,14 +125,14 @@ def test_no_records_in_the_batch(kafka: Kafka, count: int) -> None:
 
 @case(ProduceRequest, versions="7+", feature=FEATURE, why="LogValidator.validateBatch; DefaultRecordBatch")
 def test_more_records_announced_than_there_are(kafka: Kafka) -> None:
-    """Count and last offset delta agree, but the bytes hold fewer records: INVALID_RECORD."""
+    """A batch that contains fewer records than its header declares returns INVALID_RECORD."""
     data = changed(batch(b"a", b"b"), LAST_OFFSET_DELTA_AT, ">i", 4)
     refused(kafka, changed(data, COUNT_AT, ">i", 5), ErrorCode.INVALID_RECORD)
 
 
 @case(ProduceRequest, versions="7+", feature=FEATURE, why="DefaultRecordBatch.iterator")
 def test_bytes_behind_the_last_record(kafka: Kafka) -> None:
-    """Bytes behind the last record of a batch answer INVALID_RECORD."""
+    """Extra bytes after the last record of a batch return INVALID_RECORD."""
     data = batch(b"a") + b"\0\0\0"
     data = changed(data, 8, ">i", len(data) - 12)
     refused(kafka, data, ErrorCode.INVALID_RECORD)
@@ -140,15 +140,15 @@ def test_bytes_behind_the_last_record(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="7+", feature=FEATURE, why="DefaultRecord.readFrom")
 def test_a_record_longer_than_the_batch(kafka: Kafka) -> None:
-    """A record that announces more bytes than its batch has answers INVALID_RECORD."""
+    """A record whose length extends past the end of its batch returns INVALID_RECORD."""
     refused(kafka, changed(batch(b"a"), HEADER_SIZE, ">B", 0x7E), ErrorCode.INVALID_RECORD)
 
 
 @pytest.mark.parametrize("at", ["key", "value"])
 @case(ProduceRequest, versions="9+", feature=FEATURE, why="DefaultRecord.readFrom")
 def test_a_field_longer_than_its_record(kafka: Kafka, at: str) -> None:
-    """A key or value that announces more bytes than its record has answers INVALID_RECORD."""
-    # Length, attributes, two deltas; then the key's length.
+    """A key or value whose length extends past the end of its record returns INVALID_RECORD."""
+    # The key length follows the record length, the attributes, the timestamp delta and the offset delta.
     position = HEADER_SIZE + (4 if at == "key" else 5)
     refused(kafka, changed(batch(b"aaaa"), position, ">B", 0x70), ErrorCode.INVALID_RECORD)
 
@@ -156,14 +156,14 @@ def test_a_field_longer_than_its_record(kafka: Kafka, at: str) -> None:
 @pytest.mark.parametrize("attributes", [0x20, 0x28])
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="LogValidator.validateBatch; KIP-98")
 def test_control_batches(kafka: Kafka, attributes: int) -> None:
-    """Control batches are the broker's own: INVALID_RECORD."""
+    """A control batch from a client returns INVALID_RECORD."""
     data = batch(b"a", attributes=attributes, producer_id=1, producer_epoch=0, base_sequence=0)
     refused(kafka, data, ErrorCode.INVALID_RECORD)
 
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="LogValidator.validateBatch; KIP-98")
 def test_producer_id_without_sequence(kafka: Kafka) -> None:
-    """A producer id needs a base sequence: INVALID_RECORD."""
+    """A batch with a producer ID and base sequence -1 returns INVALID_RECORD."""
     refused(kafka, batch(b"a", producer_id=1, producer_epoch=0, base_sequence=-1), ErrorCode.INVALID_RECORD)
 
 
@@ -172,7 +172,7 @@ def test_producer_id_without_sequence(kafka: Kafka) -> None:
     ProduceRequest, versions="9+", feature="compression", why="CompressionType.forId", differs="unknown-codec"
 )
 def test_unknown_codec(kafka: Kafka, codec: int) -> None:
-    """A codec that nobody knows answers UNKNOWN_SERVER_ERROR, and nothing is stored."""
+    """An unknown codec returns UNSUPPORTED_COMPRESSION_TYPE or, as in Kafka, UNKNOWN_SERVER_ERROR. Nothing is appended."""
     topic = kafka.topic()
     row = kafka.produce(topic, records=changed(batch(b"a"), ATTRIBUTES_OFFSET, ">h", codec))
     assert row.error_code in (ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
@@ -187,7 +187,7 @@ def test_unknown_codec(kafka: Kafka, codec: int) -> None:
     why="KIP-110; LogValidator.validateMessagesAndAssignOffsetsCompressed",
 )
 def test_every_codec(kafka: Kafka, codec: Codec) -> None:
-    """A compressed batch is stored as it came: same codec, same bytes of records, own offsets."""
+    """With compression.type=producer, the broker assigns offsets to a compressed batch and stores its records unchanged."""
     topic = kafka.topic()
     kafka.produce(topic, b"first")
     data = batch(*(b"value %d" % (number % 3) for number in range(40)), codec=codec)
@@ -200,7 +200,7 @@ def test_every_codec(kafka: Kafka, codec: Codec) -> None:
 
 @case(ProduceRequest, versions="3-6", feature="compression", why="KIP-110; ProduceRequest.validateRecords")
 def test_zstd_before_v7(kafka: Kafka) -> None:
-    """zstd needs Produce v7: UNSUPPORTED_COMPRESSION_TYPE, and nothing is stored."""
+    """Before v7, a zstd batch returns UNSUPPORTED_COMPRESSION_TYPE and is not appended."""
     refused(kafka, batch(b"a", codec=Codec.ZSTD), ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
 
 
@@ -209,10 +209,10 @@ def test_zstd_before_v7(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="compression",
-    why="LogValidator; topic setting compression.type",
+    why="LogValidator; topic config compression.type",
 )
 def test_the_topics_codec(kafka: Kafka, codec: Codec) -> None:
-    """A topic with a codec of its own stores what came uncompressed in that codec, all records kept."""
+    """If the topic's compression.type names a codec, the broker compresses an uncompressed batch with that codec."""
     topic = kafka.topic(compression_type=codec.name.lower(), retention_ms=-1)
     kafka.produce(topic, b"a" * 300, Record(0, 5, b"key", None, [("h", b"1")]))
     answer = kafka.fetch(topic)
@@ -229,10 +229,10 @@ def test_the_topics_codec(kafka: Kafka, codec: Codec) -> None:
     ProduceRequest,
     versions="latest",
     feature="compression",
-    why="LogValidator; topic setting compression.type",
+    why="LogValidator; topic config compression.type",
 )
 def test_an_uncompressed_topic(kafka: Kafka, codec: Codec) -> None:
-    """A topic with compression.type=uncompressed unpacks what comes compressed."""
+    """With compression.type=uncompressed, the broker decompresses a compressed batch before it stores the batch."""
     topic = kafka.topic(compression_type="uncompressed")
     assert kafka.produce(topic, b"a" * 300, b"b", codec=codec).error_code == 0
     answer = kafka.fetch(topic)
@@ -243,7 +243,7 @@ def test_an_uncompressed_topic(kafka: Kafka, codec: Codec) -> None:
 
 @case(ProduceRequest, versions="3+", feature="max.message.bytes", why="UnifiedLog.analyzeAndValidateRecords")
 def test_largest_batch(kafka: Kafka) -> None:
-    """A batch of exactly max.message.bytes is stored."""
+    """A batch of exactly max.message.bytes is accepted."""
     data = batch(b"a" * 200)
     topic = kafka.topic(max_message_bytes=len(data))
     assert kafka.produce(topic, records=data).error_code == 0
@@ -251,7 +251,7 @@ def test_largest_batch(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="max.message.bytes", why="UnifiedLog.analyzeAndValidateRecords")
 def test_one_byte_more(kafka: Kafka) -> None:
-    """A batch of one byte more than max.message.bytes answers MESSAGE_TOO_LARGE."""
+    """A batch that is one byte larger than max.message.bytes returns MESSAGE_TOO_LARGE."""
     data = batch(b"a" * 200)
     refused(kafka, data, ErrorCode.MESSAGE_TOO_LARGE, max_message_bytes=len(data) - 1)
 
@@ -260,7 +260,7 @@ def test_one_byte_more(kafka: Kafka) -> None:
     ProduceRequest, versions="latest", feature="max.message.bytes", why="UnifiedLog.analyzeAndValidateRecords"
 )
 def test_size_is_that_of_the_compressed_batch(kafka: Kafka) -> None:
-    """A batch is as large as it comes: 20,000 equal bytes fit into 1,000 when they are compressed."""
+    """max.message.bytes applies to the compressed size of a batch."""
     topic = kafka.topic(max_message_bytes=1000)
     assert kafka.produce(topic, b"a" * 20_000, codec=Codec.GZIP).error_code == 0
     assert kafka.produce(topic, b"a" * 20_000).error_code == ErrorCode.MESSAGE_TOO_LARGE
@@ -270,10 +270,10 @@ def test_size_is_that_of_the_compressed_batch(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="max.message.bytes",
-    why="UnifiedLog.append: validated once more as it will be stored",
+    why="UnifiedLog.append checks the size again after recompression",
 )
 def test_size_after_unpacking(kafka: Kafka) -> None:
-    """Where the topic unpacks a batch, the unpacked one must fit too: MESSAGE_TOO_LARGE."""
+    """If the broker decompresses a batch and the result exceeds max.message.bytes, it returns MESSAGE_TOO_LARGE."""
     topic = kafka.topic(max_message_bytes=1000, compression_type="uncompressed")
     row = kafka.produce(topic, b"a" * 20_000, codec=Codec.GZIP)
     assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
@@ -283,7 +283,7 @@ def test_size_after_unpacking(kafka: Kafka) -> None:
     ProduceRequest, versions="latest", feature="max.message.bytes", why="UnifiedLog.analyzeAndValidateRecords"
 )
 def test_size_is_looked_at_before_the_checksum(kafka: Kafka) -> None:
-    """A batch that is too large and corrupt answers MESSAGE_TOO_LARGE."""
+    """A batch that is too large and also has a CRC mismatch returns MESSAGE_TOO_LARGE."""
     data = bytearray(batch(b"a" * 200))
     data[-1] ^= 1
     refused(kafka, bytes(data), ErrorCode.MESSAGE_TOO_LARGE, max_message_bytes=100)
@@ -291,7 +291,7 @@ def test_size_is_looked_at_before_the_checksum(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature="max.message.bytes", why="UnifiedLog.append; segment.bytes")
 def test_a_batch_larger_than_a_segment(kafka: Kafka) -> None:
-    """A batch that does not fit into a segment answers RECORD_LIST_TOO_LARGE."""
+    """A batch that is larger than segment.bytes returns RECORD_LIST_TOO_LARGE."""
     topic = kafka.topic(segment_bytes=1 << 20, max_message_bytes=4 << 20)
     row = kafka.produce(topic, b"a" * (1 << 20))
     assert (row.error_code, row.base_offset) == (ErrorCode.RECORD_LIST_TOO_LARGE, -1)
@@ -300,7 +300,7 @@ def test_a_batch_larger_than_a_segment(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why="DefaultRecord; KIP-82")
 def test_everything_in_a_record_is_kept(kafka: Kafka) -> None:
-    """Keys, values, headers (equal keys, null values, no characters at all) come back as they were sent."""
+    """Fetch returns keys, values, timestamps and headers unchanged, including null and empty ones and duplicate headers."""
     records = [
         Record(0, 1_700_000_000_000, None, None),
         Record(1, 1_700_000_000_001, b"", b""),
@@ -316,7 +316,7 @@ def test_everything_in_a_record_is_kept(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=FEATURE, why="DefaultRecordBatch")
 def test_a_batch_of_many_records(kafka: Kafka) -> None:
-    """A batch of 5,000 records takes 5,000 offsets."""
+    """A batch of 5,000 records gets 5,000 consecutive offsets."""
     topic = kafka.topic()
     values = [b"%d" % number for number in range(5000)]
     assert kafka.produce(topic, *values).base_offset == 0
@@ -326,7 +326,7 @@ def test_a_batch_of_many_records(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=FEATURE, why="max.message.bytes, default 1048588")
 def test_a_megabyte(kafka: Kafka) -> None:
-    """A batch of exactly the default max.message.bytes, 1,048,588 bytes, comes back whole."""
+    """A batch of 1,048,588 bytes, the default max.message.bytes, is accepted and can be fetched intact."""
     overhead = len(batch(b"a" * 1_000_000)) - 1_000_000
     value = bytes(range(256)) * 4096
     value = (value + b"tail of it")[: 1_048_588 - overhead]
@@ -340,7 +340,7 @@ def test_a_megabyte(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=FEATURE, why="max.message.bytes, default 1048588")
 def test_more_than_a_megabyte(kafka: Kafka) -> None:
-    """One byte more than the default max.message.bytes answers MESSAGE_TOO_LARGE."""
+    """A batch of 1,048,589 bytes, one more than the default max.message.bytes, returns MESSAGE_TOO_LARGE."""
     overhead = len(batch(b"a" * 1_000_000)) - 1_000_000
     refused(kafka, batch(b"a" * (1_048_589 - overhead)), ErrorCode.MESSAGE_TOO_LARGE)
 
@@ -352,7 +352,7 @@ def test_more_than_a_megabyte(kafka: Kafka) -> None:
     why="LogValidator; DefaultRecord attributes are unused",
 )
 def test_attributes_of_a_record_are_kept(kafka: Kafka) -> None:
-    """The attributes byte of a record means nothing and does no harm."""
+    """The broker accepts a record whose unused attributes byte is not zero."""
     topic = kafka.topic()
     assert kafka.produce(topic, records=changed(batch(b"a"), HEADER_SIZE + 1, ">B", 0x5A)).error_code == 0
     assert [record.value for record in kafka.records(topic)] == [b"a"]
@@ -365,7 +365,7 @@ def test_attributes_of_a_record_are_kept(kafka: Kafka) -> None:
     why="DefaultRecordBatch attributes, bits 7 to 15 are unused",
 )
 def test_unused_attributes_of_a_batch(kafka: Kafka) -> None:
-    """Bits of a batch's attributes that mean nothing yet are let through."""
+    """The broker accepts a batch that has an unused attribute bit set."""
     topic = kafka.topic()
     assert kafka.produce(topic, records=changed(batch(b"a"), ATTRIBUTES_OFFSET, ">h", 0x1000)).error_code == 0
     assert [record.value for record in kafka.records(topic)] == [b"a"]

@@ -1,4 +1,4 @@
-"""Topics with cleanup.policy=compact: every record needs a key, and the last value of a key is what stays."""
+"""Topics with cleanup.policy=compact: key validation and log compaction."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def keyed(key: str, value: str | None, timestamp: int | None = None) -> Record:
 
 @case(ProduceRequest, versions="3+", feature=KEYS, why="LogValidator.validateKey")
 def test_null_key(kafka: Kafka) -> None:
-    """A record without a key answers INVALID_RECORD, and nothing is stored."""
+    """On a compacted topic, a record with a null key returns INVALID_RECORD and is not appended."""
     topic = kafka.topic(cleanup_policy="compact")
     row = kafka.produce(topic, b"no key")
     assert (row.error_code, row.base_offset) == (ErrorCode.INVALID_RECORD, -1)
@@ -37,7 +37,7 @@ def test_null_key(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="8+", feature="record errors", why="KIP-467; LogValidator.validateKey")
 def test_which_records_lack_a_key(kafka: Kafka) -> None:
-    """From v8 the answer names the records without a key by their place in the batch, each with a text, and one for all."""
+    """From v8, record_errors has the batch index and a message for each record with a null key, and error_message is set."""
     topic = kafka.topic(cleanup_policy="compact")
     row = kafka.produce(topic, b"a", keyed("k", "b"), b"c", keyed("k", "d"))
     assert row.error_code == ErrorCode.INVALID_RECORD
@@ -48,7 +48,7 @@ def test_which_records_lack_a_key(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=KEYS, why="LogValidator.validateKey")
 def test_null_key_in_a_compressed_batch(kafka: Kafka) -> None:
-    """A compressed batch is opened to look for keys."""
+    """On a compacted topic, a null key inside a compressed batch returns INVALID_RECORD."""
     topic = kafka.topic(cleanup_policy="compact")
     row = kafka.produce(topic, keyed("k", "a"), b"no key", codec=Codec.LZ4)
     assert row.error_code == ErrorCode.INVALID_RECORD
@@ -56,14 +56,14 @@ def test_null_key_in_a_compressed_batch(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=KEYS, why="LogValidator.validateKey")
 def test_compact_and_delete_needs_keys(kafka: Kafka) -> None:
-    """cleanup.policy=compact,delete needs keys as well."""
+    """With cleanup.policy=compact,delete, a null key also returns INVALID_RECORD."""
     topic = kafka.topic(cleanup_policy="compact,delete")
     assert kafka.produce(topic, b"no key").error_code == ErrorCode.INVALID_RECORD
 
 
 @case(ProduceRequest, versions="latest", feature=KEYS, why="LogValidator.validateKey")
 def test_an_empty_key_is_a_key(kafka: Kafka) -> None:
-    """A key of no bytes is a key, and a null value with a key is a tombstone."""
+    """A compacted topic accepts an empty key, and a key with a null value (a tombstone)."""
     topic = kafka.topic(cleanup_policy="compact")
     row = kafka.produce(topic, Record(0, now_ms(), b"", b"a"), Record(0, now_ms(), b"k", None))
     assert (row.error_code, row.base_offset) == (0, 0)
@@ -71,26 +71,26 @@ def test_an_empty_key_is_a_key(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature=KEYS, why="LogValidator.validateKey")
 def test_delete_needs_no_keys(kafka: Kafka) -> None:
-    """cleanup.policy=delete takes records without a key."""
+    """With cleanup.policy=delete, the broker accepts records with a null key."""
     assert kafka.produce(kafka.topic(cleanup_policy="delete"), b"no key").error_code == 0
 
 
-# --- what compaction leaves
+# --- compaction
 
 
 def compacted(kafka: Kafka, **configs: object) -> Topic:
-    """A topic that is cleaned as soon as it can be: everything but the active segment, which lasts a moment."""
+    """Create a compacted topic whose segments roll after 100 ms and can be cleaned immediately."""
     options = {"cleanup_policy": "compact", "segment_ms": 100, "min_cleanable_dirty_ratio": 0.001}
     return kafka.topic(**options | configs)
 
 
 def roll(kafka: Kafka, topic: Topic) -> None:
-    """Fresh records of another key, until those before are in a segment of their own and the cleaner came by."""
+    """Produce a filler record with a later timestamp, which rolls the active segment."""
     kafka.produce(topic, keyed("roll", str(now_ms()), now_ms() + 1000))
 
 
 def left(kafka: Kafka, topic: Topic) -> list[tuple[str, str | None]]:
-    """Keys and values that stand in the log, but for those of `roll`. Each look rolls the segment."""
+    """Roll the active segment, and return the log's keys and values without the filler records."""
     roll(kafka, topic)
     return [
         (record.key.decode(), None if record.value is None else record.value.decode())
@@ -103,7 +103,7 @@ def left(kafka: Kafka, topic: Topic) -> list[tuple[str, str | None]]:
     FetchRequest, versions="latest", feature=COMPACTION, why=BY_CLEANER, also=(ProduceRequest,), needs=CLEANER
 )
 def test_the_last_value_stays(kafka: Kafka) -> None:
-    """Of several values of a key the last one stays, with its offset; other keys are not touched."""
+    """Compaction keeps the latest record of each key at its original offset."""
     topic = compacted(kafka)
     kafka.produce(topic, keyed("a", "1"), keyed("b", "1"), keyed("a", "2"))
     kafka.produce(topic, keyed("a", "3"), keyed("c", "1"))
@@ -119,7 +119,7 @@ def test_the_last_value_stays(kafka: Kafka) -> None:
     FetchRequest, versions="latest", feature=COMPACTION, why=BY_CLEANER, also=(ProduceRequest,), needs=CLEANER
 )
 def test_compressed_batches_are_compacted(kafka: Kafka, codec: Codec) -> None:
-    """Records go out of compressed batches one by one."""
+    """Compaction removes individual records from compressed batches."""
     topic = compacted(kafka)
     kafka.produce(topic, keyed("a", "1"), keyed("b", "1"), keyed("a", "2"), codec=codec)
     eventually(lambda: left(kafka, topic) == [("b", "1"), ("a", "2")], every_s=0.15)
@@ -129,7 +129,7 @@ def test_compressed_batches_are_compacted(kafka: Kafka, codec: Codec) -> None:
     FetchRequest, versions="latest", feature=COMPACTION, why=BY_CLEANER, also=(ProduceRequest,), needs=CLEANER
 )
 def test_a_fetch_at_an_offset_that_is_gone(kafka: Kafka) -> None:
-    """A fetch at an offset that compaction took gives the next record that is there."""
+    """A fetch at an offset that compaction removed returns the next remaining record. The log start offset is unchanged."""
     topic = compacted(kafka)
     for number in range(4):
         kafka.produce(topic, keyed("a", str(number)))
@@ -148,7 +148,7 @@ def test_a_fetch_at_an_offset_that_is_gone(kafka: Kafka) -> None:
     needs=CLEANER,
 )
 def test_tombstones_stay_for_a_while(kafka: Kafka) -> None:
-    """A tombstone takes the values before it, and itself stays for delete.retention.ms."""
+    """A tombstone removes the earlier values of its key and is itself retained for delete.retention.ms."""
     topic = compacted(kafka)
     kafka.produce(topic, keyed("a", "1"), keyed("b", "1"))
     kafka.produce(topic, keyed("a", None))
@@ -164,7 +164,7 @@ def test_tombstones_stay_for_a_while(kafka: Kafka) -> None:
     needs=CLEANER,
 )
 def test_tombstones_go(kafka: Kafka) -> None:
-    """With delete.retention.ms=0 the tombstone goes too."""
+    """With delete.retention.ms=0, compaction also removes the tombstone."""
     topic = compacted(kafka, delete_retention_ms=0)
     kafka.produce(topic, keyed("a", "1"), keyed("b", "1"))
     kafka.produce(topic, keyed("a", None))
@@ -175,12 +175,12 @@ def test_tombstones_go(kafka: Kafka) -> None:
     FetchRequest,
     versions="latest",
     feature=COMPACTION,
-    why="LogCleanerManager.cleanableOffsets: never the active segment",
+    why="LogCleanerManager.cleanableOffsets excludes the active segment",
     also=(ProduceRequest,),
     needs=CLEANER,
 )
 def test_the_active_segment_is_not_compacted(kafka: Kafka) -> None:
-    """What stands in the active segment stays, while a topic beside it is compacted."""
+    """Records in the active segment are not compacted."""
     still = kafka.topic(cleanup_policy="compact", min_cleanable_dirty_ratio=0.001)
     topic = compacted(kafka)
     for each in (still, topic):
@@ -198,7 +198,7 @@ def test_the_active_segment_is_not_compacted(kafka: Kafka) -> None:
     needs=CLEANER,
 )
 def test_young_records_are_not_compacted(kafka: Kafka) -> None:
-    """Records younger than min.compaction.lag.ms stay, while a topic beside it is compacted."""
+    """Records newer than min.compaction.lag.ms are not compacted."""
     young = compacted(kafka, min_compaction_lag_ms=3_600_000)
     topic = compacted(kafka)
     for each in (young, topic):
@@ -217,7 +217,7 @@ def test_young_records_are_not_compacted(kafka: Kafka) -> None:
     needs=CLEANER,
 )
 def test_search_by_time_in_a_compacted_log(kafka: Kafka) -> None:
-    """The search by time finds the record that stayed, not the one that went."""
+    """A timestamp lookup in a compacted log returns only the offsets of remaining records."""
     topic = compacted(kafka)
     base = now_ms() - 1_000_000
     kafka.produce(topic, keyed("a", "1", base), keyed("b", "1", base + 10), keyed("a", "2", base + 20))

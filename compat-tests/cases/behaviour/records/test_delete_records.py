@@ -1,4 +1,4 @@
-"""DeleteRecords: let partitions start later, and what the other APIs say afterwards."""
+"""DeleteRecords and its effect on the log start offset, Fetch and ListOffsets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ALSO = (ProduceRequest,)
 
 
 def filled(kafka: Kafka, **configs: object) -> Topic:
-    """A topic with the records 0 to 4, each a batch of its own."""
+    """Create a topic with offsets 0 to 4, one record per batch."""
     topic = kafka.topic(**configs)
     for number in range(5):
         kafka.produce(topic, Record(0, now_ms(), b"key", b"%d" % number))
@@ -27,14 +27,14 @@ def filled(kafka: Kafka, **configs: object) -> Topic:
 
 
 def deleted(kafka: Kafka, topic: Topic, offset: int) -> tuple[int, int]:
-    """(error, low watermark) of a deletion."""
+    """Send DeleteRecords for partition 0 and return (error code, low watermark)."""
     row = part(kafka.ask(deletion_of((topic, 0, offset))), topic)
     return row.error_code, row.low_watermark
 
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_up_to_an_offset(kafka: Kafka) -> None:
-    """The log starts at the offset given, which is answered as the low watermark."""
+    """DeleteRecords advances the log start offset to the given offset and returns it as the low watermark."""
     topic = filled(kafka)
     assert deleted(kafka, topic, 3) == (0, 3)
     assert (kafka.offset(topic, EARLIEST), kafka.offset(topic, LATEST)) == (3, 5)
@@ -42,7 +42,7 @@ def test_up_to_an_offset(kafka: Kafka) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=(*ALSO, FetchRequest))
 def test_what_is_left(kafka: Kafka) -> None:
-    """What is before is out of range, what is behind can be read."""
+    """After DeleteRecords, a fetch below the log start offset returns OFFSET_OUT_OF_RANGE. Later records stay readable."""
     topic = filled(kafka)
     deleted(kafka, topic, 3)
     assert kafka.fetch(topic, 2).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
@@ -51,7 +51,7 @@ def test_what_is_left(kafka: Kafka) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_up_to_the_high_watermark(kafka: Kafka) -> None:
-    """-1 deletes everything that is there, and the log goes on behind it."""
+    """Offset -1 deletes all records up to the high watermark, and new records continue from that offset."""
     topic = filled(kafka)
     assert deleted(kafka, topic, -1) == (0, 5)
     assert (kafka.offset(topic, EARLIEST), kafka.offset(topic, LATEST)) == (5, 5)
@@ -61,14 +61,16 @@ def test_up_to_the_high_watermark(kafka: Kafka) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_exactly_the_high_watermark(kafka: Kafka) -> None:
-    """The high watermark itself may be given."""
+    """An offset equal to the high watermark is accepted."""
     assert deleted(kafka, filled(kafka), 5) == (0, 5)
 
 
 @pytest.mark.parametrize("offset", [6, 2**63 - 1, -2])
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_out_of_range(kafka: Kafka, offset: int) -> None:
-    """Beyond the high watermark, and below -1: OFFSET_OUT_OF_RANGE, low watermark -1, nothing is deleted."""
+    """An offset above the high watermark or below -1 returns OFFSET_OUT_OF_RANGE and low watermark -1, and deletes
+    nothing.
+    """
     topic = filled(kafka)
     assert deleted(kafka, topic, offset) == (ErrorCode.OFFSET_OUT_OF_RANGE, -1)
     assert kafka.offset(topic, EARLIEST) == 0
@@ -79,7 +81,7 @@ def test_out_of_range(kafka: Kafka, offset: int) -> None:
     DeleteRecordsRequest, feature=FEATURE, why="KIP-107; UnifiedLog.maybeIncrementLogStartOffset", also=ALSO
 )
 def test_what_is_deleted_already(kafka: Kafka, offset: int) -> None:
-    """An offset at or below the log start changes nothing: no error, the low watermark as it is."""
+    """An offset at or below the log start offset succeeds and returns the unchanged low watermark."""
     topic = filled(kafka)
     deleted(kafka, topic, 3)
     assert deleted(kafka, topic, offset) == (0, 3)
@@ -87,7 +89,7 @@ def test_what_is_deleted_already(kafka: Kafka, offset: int) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY)
 def test_in_an_empty_log(kafka: Kafka) -> None:
-    """In an empty log -1 and 0 are right, and the low watermark is 0."""
+    """In an empty log, offsets -1 and 0 succeed with low watermark 0."""
     topic = kafka.topic()
     assert deleted(kafka, topic, -1) == (0, 0)
     assert deleted(kafka, topic, 0) == (0, 0)
@@ -100,7 +102,7 @@ def test_in_an_empty_log(kafka: Kafka) -> None:
     also=ALSO,
 )
 def test_compacted_topics_refuse(kafka: Kafka) -> None:
-    """A topic that is compacted and nothing else answers POLICY_VIOLATION, and keeps its records."""
+    """A topic with cleanup.policy=compact returns POLICY_VIOLATION and keeps its records."""
     topic = filled(kafka, cleanup_policy="compact")
     assert deleted(kafka, topic, 3) == (ErrorCode.POLICY_VIOLATION, -1)
     assert kafka.offset(topic, EARLIEST) == 0
@@ -110,7 +112,7 @@ def test_compacted_topics_refuse(kafka: Kafka) -> None:
     DeleteRecordsRequest, feature=FEATURE, why="Partition.deleteRecordsOnLeader, LogConfig.delete", also=ALSO
 )
 def test_compact_and_delete_serve(kafka: Kafka) -> None:
-    """With cleanup.policy=compact,delete records can be deleted."""
+    """DeleteRecords succeeds on a topic with cleanup.policy=compact,delete."""
     assert deleted(kafka, filled(kafka, cleanup_policy="compact,delete"), 3) == (0, 3)
 
 
@@ -120,7 +122,7 @@ def test_compact_and_delete_serve(kafka: Kafka) -> None:
     why="KafkaApis.handleDeleteRecordsRequest; ReplicaManager.deleteRecordsOnLocalLog",
 )
 def test_internal_topics_refuse(kafka: Kafka) -> None:
-    """Internal topics answer INVALID_TOPIC_EXCEPTION."""
+    """An internal topic returns INVALID_TOPIC_EXCEPTION."""
     kafka.group()
     offsets = Topic("__consumer_offsets", bytes(16), 1)
     assert deleted(kafka, offsets, 0) == (ErrorCode.INVALID_TOPIC_EXCEPTION, -1)
@@ -128,13 +130,13 @@ def test_internal_topics_refuse(kafka: Kafka) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why="KafkaApis.handleDeleteRecordsRequest")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION."""
     assert deleted(kafka, nowhere(kafka), 0) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, -1)
 
 
 @case(DeleteRecordsRequest, feature=FEATURE, why="KafkaApis.handleDeleteRecordsRequest", also=ALSO)
 def test_partitions_fail_each_for_itself(kafka: Kafka) -> None:
-    """A partition that is unknown and one out of range do not keep the others."""
+    """An error for one partition does not affect the other partitions in the request."""
     topic, other = kafka.topic(2), filled(kafka)
     kafka.produce(topic, b"a", b"b")
     answer = kafka.ask(deletion_of((topic, 0, 1), (topic, 1, 7), (topic, 2, 0), (other, 0, 4)))
@@ -147,11 +149,11 @@ def test_partitions_fail_each_for_itself(kafka: Kafka) -> None:
 @case(
     DeleteRecordsRequest,
     feature=FEATURE,
-    why="KafkaApis.handleDeleteRecordsRequest: a map of partitions",
+    why="KafkaApis.handleDeleteRecordsRequest collects the partitions in a map",
     also=ALSO,
 )
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition named twice is served as it was named last."""
+    """If a partition appears twice in a request, the last offset wins."""
     topic = filled(kafka)
     answer = kafka.ask(deletion_of((topic, 0, 1), (topic, 0, 2)))
     assert [(row.error_code, row.low_watermark) for *_, row in parts(answer)][-1] == (0, 2)
@@ -160,14 +162,14 @@ def test_a_partition_named_twice(kafka: Kafka) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why="KafkaApis.handleDeleteRecordsRequest")
 def test_no_topics(kafka: Kafka) -> None:
-    """A request for nothing answers nothing."""
+    """A request with no topics gets a response with no topics."""
     assert not kafka.ask(deletion_of()).topics
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -1])
 @case(DeleteRecordsRequest, feature=FEATURE, why="DelayedDeleteRecords", also=ALSO)
 def test_no_time(kafka: Kafka, timeout_ms: int) -> None:
-    """A single replica needs no time: also with a timeout of 0 or less."""
+    """On a partition with one replica, DeleteRecords succeeds even with a timeout of 0 or less."""
     topic = filled(kafka)
     row = part(kafka.ask(deletion_of((topic, 0, 3), timeout_ms=timeout_ms)), topic)
     assert (row.error_code, row.low_watermark) == (0, 3)
@@ -175,7 +177,7 @@ def test_no_time(kafka: Kafka, timeout_ms: int) -> None:
 
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=(*ALSO, ListOffsetsRequest))
 def test_the_start_in_a_batch(kafka: Kafka) -> None:
-    """The log may start in the middle of a batch."""
+    """DeleteRecords can move the log start offset into the middle of a batch."""
     topic = kafka.topic()
     kafka.produce(topic, b"0", b"1", b"2", b"3")
     assert deleted(kafka, topic, 2) == (0, 2)

@@ -1,4 +1,4 @@
-"""What Fetch answers for a partition: offsets, errors, limits, the order of rows."""
+"""Per-partition results of Fetch: offsets, errors, size limits, ordering and leader epochs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FEATURE = "fetch"
 LIMITS = "fetch limits"
 TOPIC_IDS_FROM = 13
 READ_COMMITTED = 1
-EPOCH = 0  # of a fresh partition's leader
+EPOCH = 0  # the leader epoch of a new partition
 WRITES = (ProduceRequest,)
 
 rows = partial(case, FetchRequest, feature=FEATURE)
@@ -34,7 +34,7 @@ limits = partial(case, FetchRequest, feature=LIMITS, versions="4+")
 
 
 def filled(kafka: Kafka, batches: int = 5, size: int = 1000, partitions: int = 1) -> tuple[Topic, int]:
-    """A topic with batches of one record in each partition, and the size of one batch in bytes."""
+    """Create a topic with single-record batches in each partition. Return it and the size of one batch in bytes."""
     topic = kafka.topic(partitions)
     data = batch(b"x" * size)
     for partition in range(partitions):
@@ -44,16 +44,16 @@ def filled(kafka: Kafka, batches: int = 5, size: int = 1000, partitions: int = 1
 
 
 def counts(answer: object) -> list[int]:
-    """Batches in each row of an answer."""
+    """Return the number of batches for each partition in a response."""
     return [len(batches_in(row.records)) for *_, row in parts(answer)]
 
 
-# --- rows
+# --- partition results
 
 
 @rows(versions="4+", why="ReplicaManager.fetchMessages", also=WRITES)
 def test_the_whole_row(kafka: Kafka, version: int) -> None:
-    """High watermark, last stable offset and log start offset come with the records; the rest is as if not there."""
+    """Fetch returns the high watermark, last stable offset and log start offset, and -1 in the fields that do not apply."""
     topic = topic_with(kafka, b"a", b"b")
     row = kafka.fetch(topic)
     assert (row.partition_index, row.error_code) == (0, 0)
@@ -65,7 +65,7 @@ def test_the_whole_row(kafka: Kafka, version: int) -> None:
 
 @rows(versions="4+", why="FetchResponse; ReplicaManager.readFromLog")
 def test_an_empty_partition(kafka: Kafka) -> None:
-    """An empty partition gives offsets of 0 and empty records, not null."""
+    """An empty partition returns a high watermark and last stable offset of 0, and empty records rather than null."""
     row = kafka.fetch(kafka.topic())
     assert (row.error_code, row.high_watermark, row.last_stable_offset) == (0, 0, 0)
     assert row.records is not None
@@ -74,7 +74,7 @@ def test_an_empty_partition(kafka: Kafka) -> None:
 
 @rows(versions="4+", why="UnifiedLog.read", also=WRITES)
 def test_at_the_end(kafka: Kafka) -> None:
-    """The offset behind the last record is no error: empty records and the high watermark."""
+    """A fetch at the log end offset succeeds with empty records and the high watermark."""
     topic = topic_with(kafka, b"a", b"b")
     row = kafka.fetch(topic, 2)
     assert (row.error_code, row.high_watermark, len(row.records)) == (0, 2, 0)
@@ -83,7 +83,7 @@ def test_at_the_end(kafka: Kafka) -> None:
 @pytest.mark.parametrize("offset", [3, 2**63 - 1, -1, -2])
 @rows(versions="4+", why="UnifiedLog.read; ReplicaManager.readFromLog", also=WRITES)
 def test_out_of_range(kafka: Kafka, offset: int) -> None:
-    """Beyond the end, and below zero: OFFSET_OUT_OF_RANGE with offsets of -1 and no records."""
+    """A negative offset or one above the log end offset returns OFFSET_OUT_OF_RANGE, offsets of -1 and no records."""
     topic = topic_with(kafka, b"a", b"b")
     row = kafka.fetch(topic, offset)
     assert row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
@@ -93,7 +93,7 @@ def test_out_of_range(kafka: Kafka, offset: int) -> None:
 
 @rows(versions="4+", why="UnifiedLog.read", also=(ProduceRequest, DeleteRecordsRequest))
 def test_below_the_start(kafka: Kafka) -> None:
-    """Below the log start, where records were deleted: OFFSET_OUT_OF_RANGE; at the start: what is there."""
+    """A fetch below the log start offset returns OFFSET_OUT_OF_RANGE, and a fetch at the log start offset succeeds."""
     topic = kafka.topic()
     for value in (b"a", b"b", b"c"):
         kafka.produce(topic, value)
@@ -104,15 +104,17 @@ def test_below_the_start(kafka: Kafka) -> None:
 
 @rows(versions="5+", why="KIP-107", also=(ProduceRequest, DeleteRecordsRequest))
 def test_log_start_offset(kafka: Kafka) -> None:
-    """Every row tells where the log starts."""
+    """From v5, the response has the partition's current log start offset."""
     topic = topic_with(kafka, b"a", b"b", b"c")
     kafka.ask(deletion_of((topic, 0, 2)))
     assert kafka.fetch(topic, 3).log_start_offset == 2
 
 
-@rows(versions="4+", why="UnifiedLog.read: whole batches", also=WRITES)
+@rows(versions="4+", why="UnifiedLog.read returns entire batches", also=WRITES)
 def test_the_log_start_in_the_middle_of_a_batch(kafka: Kafka) -> None:
-    """A batch in whose middle the log starts is given whole: the client skips what is before."""
+    """If the log start offset is inside a batch, Fetch returns the entire batch, and the client skips the earlier
+    records.
+    """
     topic = topic_with(kafka, b"a", b"b", b"c")
     kafka.ask(deletion_of((topic, 0, 2)))
     assert [record.offset for record in records_in(kafka.fetch(topic, 2).records)] == [0, 1, 2]
@@ -127,7 +129,7 @@ def test_the_log_start_in_the_middle_of_a_batch(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_the_middle_of_a_compressed_batch(kafka: Kafka, codec: Codec) -> None:
-    """An offset inside a compressed batch gives the batch as it stands."""
+    """A fetch at an offset inside a compressed batch returns the entire batch unchanged."""
     topic = topic_with(kafka, b"first")
     data = batch(*(b"%d" % number for number in range(20)), codec=codec)
     kafka.produce(topic, records=data)
@@ -144,7 +146,7 @@ def test_the_middle_of_a_compressed_batch(kafka: Kafka, codec: Codec) -> None:
     also=WRITES,
 )
 def test_zstd_batches(kafka: Kafka) -> None:
-    """A zstd batch in a topic of compression.type=producer is given to every version: nobody looks into it."""
+    """With compression.type=producer, zstd batches are returned to every Fetch version, including those before v10."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", codec=Codec.ZSTD)
     assert [record.value for record in records_in(kafka.fetch(topic).records)] == [b"a", b"b"]
@@ -152,14 +154,16 @@ def test_zstd_batches(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4-9", feature="compression", why="KIP-110; KafkaApis.handleFetchRequest")
 def test_a_zstd_topic_before_v10(kafka: Kafka) -> None:
-    """Before 4.0 a topic of compression.type=zstd answered versions below 10 with UNSUPPORTED_COMPRESSION_TYPE."""
+    """Before v10, a topic with compression.type=zstd returns UNSUPPORTED_COMPRESSION_TYPE in Kafka 3.9 and no error in
+    4.x.
+    """
     row = kafka.fetch(kafka.topic(compression_type="zstd"))
     assert row.error_code in kafka.either(v3=ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, v4=0)
 
 
 @rows(versions="4-12", why="KafkaApis.handleFetchRequest")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION with its name and offsets of -1."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION with its name and offsets of -1."""
     topic = nowhere(kafka)
     row = part(kafka.ask(fetch_of((topic, asked(0)))), topic)
     assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -169,7 +173,7 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="13+", feature="topic ids", why="KIP-516; KafkaApis.handleFetchRequest")
 def test_unknown_topic_id(kafka: Kafka) -> None:
-    """An id that no topic has answers UNKNOWN_TOPIC_ID for each partition, and no error of the whole."""
+    """An unknown topic ID returns UNKNOWN_TOPIC_ID for each partition, with no top-level error."""
     topic = nowhere(kafka)
     answer = kafka.ask(fetch_of((topic, asked(0)), (topic, asked(3))))
     assert answer.error_code == 0
@@ -181,7 +185,7 @@ def test_unknown_topic_id(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="13+", feature="topic ids", why="KIP-516; KafkaApis.handleFetchRequest")
 def test_zero_topic_id(kafka: Kafka) -> None:
-    """The id of sixteen zero bytes is no topic's: UNKNOWN_TOPIC_ID."""
+    """The all-zero topic ID returns UNKNOWN_TOPIC_ID."""
     topic = kafka.topic()._replace(id=bytes(16))
     assert kafka.fetch(topic).error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
@@ -189,14 +193,14 @@ def test_zero_topic_id(kafka: Kafka) -> None:
 @pytest.mark.parametrize("partition", [1, -1])
 @rows(versions="4+", why="ReplicaManager.getPartitionOrException")
 def test_unknown_partition(kafka: Kafka, partition: int) -> None:
-    """A partition that the topic does not have answers UNKNOWN_TOPIC_OR_PARTITION, with ids too."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION, even if the topic is requested by ID."""
     row = kafka.fetch(kafka.topic(), partition=partition)
     assert (row.partition_index, row.error_code) == (partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 @rows(versions="4+", why="KafkaApis.handleFetchRequest", also=WRITES)
 def test_errors_beside_records(kafka: Kafka) -> None:
-    """Each partition has its own answer: records, out of range, unknown."""
+    """An error for one partition does not affect the other partitions in the request."""
     topic = kafka.topic(2)
     kafka.produce(topic, b"a", partition=1)
     answer = kafka.ask(fetch_of((topic, asked(0, 5)), (topic, asked(1)), (topic, asked(2))))
@@ -207,14 +211,14 @@ def test_errors_beside_records(kafka: Kafka) -> None:
 
 @rows(versions="4+", why="KafkaApis.handleFetchRequest")
 def test_no_topics(kafka: Kafka) -> None:
-    """A fetch of nothing answers nothing, at once, however long it would wait."""
+    """A fetch with no topics returns an empty response immediately, regardless of max_wait_ms."""
     answer = kafka.ask(fetch_of(max_wait_ms=20_000), timeout_s=5)
     assert (answer.error_code, list(answer.responses)) == (0, [])
 
 
 @rows(versions="4+", why="FetchSession; FetchResponse.of", also=WRITES)
 def test_order_of_rows(kafka: Kafka) -> None:
-    """Rows come in the order in which the partitions were asked for."""
+    """The response lists partitions in request order."""
     first, second = kafka.topic(3), kafka.topic()
     wanted = [(first, asked(2)), (first, asked(0)), (second, asked(0)), (first, asked(1))]
     found = [
@@ -225,7 +229,7 @@ def test_order_of_rows(kafka: Kafka) -> None:
 
 @rows(versions="4+", why="FetchRequest.fetchData is a map", also=WRITES)
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition named twice is answered once, as it was named last."""
+    """A partition that appears twice in the request is returned once, from the offset of its last entry."""
     topic = topic_with(kafka, b"a")
     kafka.produce(topic, b"b")
     answer = kafka.ask(fetch_of((topic, asked(0, 0)), (topic, asked(0, 1))))
@@ -238,7 +242,7 @@ def test_a_partition_named_twice(kafka: Kafka) -> None:
     also=(ProduceRequest, DeleteTopicsRequest),
 )
 def test_a_deleted_topic(kafka: Kafka) -> None:
-    """The id of a topic that was deleted is unknown, also when another one has its name now."""
+    """The ID of a deleted topic returns UNKNOWN_TOPIC_ID."""
     topic = topic_with(kafka, b"a")
     state = DeleteTopicState(name=topic.name)
     kafka.ask(
@@ -259,7 +263,7 @@ def test_a_deleted_topic(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_read_uncommitted_has_no_aborted_transactions(kafka: Kafka) -> None:
-    """With isolation level 0 the list of aborted transactions is null."""
+    """With read_uncommitted, aborted_transactions is null."""
     topic = topic_with(kafka, b"a")
     assert kafka.fetch(topic).aborted_transactions is None
 
@@ -272,7 +276,7 @@ def test_read_uncommitted_has_no_aborted_transactions(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_read_committed_has_a_list(kafka: Kafka) -> None:
-    """With isolation level 1 the list of aborted transactions is empty where there are none, and the records come."""
+    """With read_committed and no aborted transactions, Fetch returns the records and an empty aborted_transactions list."""
     topic = topic_with(kafka, b"a")
     row = kafka.fetch(topic, isolation_level=READ_COMMITTED)
     assert row.aborted_transactions is not None
@@ -289,7 +293,9 @@ def test_read_committed_has_a_list(kafka: Kafka) -> None:
     differs="isolation-level",
 )
 def test_unknown_isolation_level(kafka: Kafka, version: int) -> None:
-    """An isolation level that nobody knows is an error: of the whole answer from v7, of each partition before."""
+    """An unknown isolation level returns INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR. The error is top-level
+    from v7 and per partition before.
+    """
     topic = topic_with(kafka, b"a")
     answer = kafka.ask(fetch_of((topic, asked(0)), isolation_level=2))
     code = answer.error_code if version >= 7 else part(answer, topic).error_code
@@ -302,7 +308,7 @@ def test_unknown_isolation_level(kafka: Kafka, version: int) -> None:
 
 @limits(why="KIP-74; UnifiedLog.read", also=WRITES)
 def test_partition_max_bytes(kafka: Kafka) -> None:
-    """No more whole batches than partition_max_bytes holds."""
+    """Fetch returns only as many complete batches as fit in partition_max_bytes."""
     topic, size = filled(kafka)
     assert counts(kafka.ask(fetch_of((topic, asked(0, 0, 2 * size))))) == [2]
     assert counts(kafka.ask(fetch_of((topic, asked(0, 0, 3 * size - 1))))) == [2]
@@ -311,7 +317,7 @@ def test_partition_max_bytes(kafka: Kafka) -> None:
 @pytest.mark.parametrize("limit", [1, 0])
 @limits(why="KIP-74; ReplicaManager.readFromLog", also=WRITES)
 def test_the_first_batch_is_whole(kafka: Kafka, limit: int) -> None:
-    """A batch larger than partition_max_bytes comes whole, or nobody could go on; even with a limit of 0."""
+    """The first batch is returned in full even if it exceeds partition_max_bytes, so that the consumer can make progress."""
     topic, _ = filled(kafka)
     (row,) = [row for *_, row in parts(kafka.ask(fetch_of((topic, asked(0, 1, limit)))))]
     assert [header.base_offset for header in batches_in(row.records)] == [1]
@@ -319,7 +325,7 @@ def test_the_first_batch_is_whole(kafka: Kafka, limit: int) -> None:
 
 @limits(why="KIP-74; ReplicaManager.readFromLog", also=WRITES)
 def test_max_bytes(kafka: Kafka) -> None:
-    """All partitions together give no more than max_bytes, the first ones first; the others their offsets."""
+    """max_bytes limits the total size and is used up in request order. Partitions without records still return offsets."""
     topic, size = filled(kafka, partitions=3)
     wanted = [(topic, asked(index)) for index in range(3)]
     answer = kafka.ask(fetch_of(*wanted, max_bytes=7 * size))
@@ -329,7 +335,7 @@ def test_max_bytes(kafka: Kafka) -> None:
 
 @limits(why="KIP-74; ReplicaManager.readFromLog", also=WRITES)
 def test_max_bytes_below_one_batch(kafka: Kafka) -> None:
-    """max_bytes below the first batch gives that batch, and nothing of the other partitions."""
+    """If the first batch exceeds max_bytes, Fetch returns that batch and no records for the other partitions."""
     topic, _ = filled(kafka, partitions=2)
     answer = kafka.ask(fetch_of((topic, asked(1)), (topic, asked(0)), max_bytes=1))
     assert [index for _, index, _ in parts(answer)] == [1, 0]
@@ -338,7 +344,7 @@ def test_max_bytes_below_one_batch(kafka: Kafka) -> None:
 
 @limits(why="KIP-74; ReplicaManager.readFromLog", also=WRITES)
 def test_only_the_first_partition_with_records_exceeds_its_limit(kafka: Kafka) -> None:
-    """Empty partitions do not use up the right to one whole batch; a second partition has no such right."""
+    """Only the first partition that has records can exceed partition_max_bytes to return one complete batch."""
     topic = kafka.topic(3)
     for partition in (1, 2):
         kafka.produce(topic, b"x" * 1000, partition=partition)
@@ -348,7 +354,7 @@ def test_only_the_first_partition_with_records_exceeds_its_limit(kafka: Kafka) -
 
 @case(FetchRequest, versions="latest", feature=LIMITS, why="KIP-74; FileRecords", also=WRITES)
 def test_incomplete_batches_are_no_use(kafka: Kafka) -> None:
-    """What follows the last whole batch, if anything, is the beginning of the next one."""
+    """Any bytes after the last complete batch are a prefix of the next batch and stay within partition_max_bytes."""
     topic, size = filled(kafka)
     stored = bytes(kafka.fetch(topic, partition_max_bytes=2 * size + 300).records)
     whole = bytes(kafka.fetch(topic).records)
@@ -356,12 +362,12 @@ def test_incomplete_batches_are_no_use(kafka: Kafka) -> None:
     assert whole.startswith(stored)
 
 
-# --- who asks
+# --- replica ID, rack and cluster ID
 
 
 @rows(versions="4+", why="Partition.followerReplicaOrThrow; KIP-903", also=WRITES)
 def test_a_fetch_as_a_broker_that_is_no_replica(kafka: Kafka, version: int) -> None:
-    """A replica id that is none of the partition's replicas gets no records."""
+    """A fetch with a replica ID that is not a replica of the partition returns an error and no records."""
     topic = topic_with(kafka, b"a")
     options = (
         {"replica_id": 4711}
@@ -375,16 +381,16 @@ def test_a_fetch_as_a_broker_that_is_no_replica(kafka: Kafka, version: int) -> N
 
 @rows(versions="11+", why="KIP-392", also=WRITES)
 def test_rack(kafka: Kafka) -> None:
-    """A rack that no broker is in changes nothing: no preferred replica, and the records come."""
+    """A rack_id that matches no broker returns the records and no preferred read replica."""
     topic = topic_with(kafka, b"a")
     row = part(kafka.ask(fetch_of((topic, asked(0)), rack_id="nowhere")), topic)
     assert (row.error_code, row.preferred_read_replica) == (0, -1)
     assert records_in(row.records)
 
 
-@rows(versions="12+", why="KIP-595; a broker does not look at it")
+@rows(versions="12+", why="KIP-595: only the controller quorum validates the cluster ID")
 def test_cluster_id(kafka: Kafka) -> None:
-    """The cluster id in a fetch is for the quorum's controllers alone: a broker does not compare it."""
+    """A broker ignores the cluster_id of a Fetch request."""
     topic = kafka.topic()
     row = part(kafka.ask(fetch_of((topic, asked(0)), cluster_id="another-cluster")), topic)
     assert row.error_code == 0
@@ -401,7 +407,7 @@ def test_cluster_id(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_current_leader_epoch(kafka: Kafka) -> None:
-    """The right epoch, and none, are served."""
+    """Fetch succeeds if current_leader_epoch is the leader's epoch or -1."""
     topic = topic_with(kafka, b"a")
     for epoch in (EPOCH, -1):
         assert kafka.fetch(topic, current_leader_epoch=epoch).error_code == 0
@@ -409,14 +415,14 @@ def test_current_leader_epoch(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="9+", feature="leader epochs", why="KIP-320; Partition.checkCurrentLeaderEpoch")
 def test_an_epoch_to_come(kafka: Kafka) -> None:
-    """A leader epoch that the broker does not know yet answers UNKNOWN_LEADER_EPOCH."""
+    """A current_leader_epoch above the leader's epoch returns UNKNOWN_LEADER_EPOCH."""
     row = kafka.fetch(kafka.topic(), current_leader_epoch=EPOCH + 1)
     assert row.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
 
 
 @case(FetchRequest, versions="9+", feature="leader epochs", why="FetchRequest.optionalEpoch")
 def test_a_negative_epoch(kafka: Kafka) -> None:
-    """Any negative leader epoch means none."""
+    """Any negative current_leader_epoch disables the epoch check."""
     assert kafka.fetch(kafka.topic(), current_leader_epoch=-2).error_code == 0
 
 
@@ -427,7 +433,7 @@ def test_a_negative_epoch(kafka: Kafka) -> None:
     why="Partition.checkCurrentLeaderEpoch; UnifiedLog.read",
 )
 def test_the_epoch_is_looked_at_before_the_offset(kafka: Kafka) -> None:
-    """A wrong epoch and an offset out of range: the epoch is told."""
+    """UNKNOWN_LEADER_EPOCH takes precedence over OFFSET_OUT_OF_RANGE."""
     row = kafka.fetch(kafka.topic(), 99, current_leader_epoch=EPOCH + 1)
     assert row.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
 
@@ -440,7 +446,7 @@ def test_the_epoch_is_looked_at_before_the_offset(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_last_fetched_epoch(kafka: Kafka) -> None:
-    """A last fetched epoch that agrees with the log is served without a word."""
+    """A last_fetched_epoch that is consistent with the log returns the records and no diverging epoch."""
     topic = topic_with(kafka, b"a")
     kafka.produce(topic, b"b")
     row = kafka.fetch(topic, 1, last_fetched_epoch=EPOCH, current_leader_epoch=EPOCH)
@@ -456,7 +462,7 @@ def test_last_fetched_epoch(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_a_reader_that_is_ahead_diverges(kafka: Kafka) -> None:
-    """Where the epoch ends before the fetch offset: the diverging epoch with its end, no records and no error."""
+    """If last_fetched_epoch ends before the fetch offset, Fetch returns diverging_epoch, no records and no error."""
     topic = topic_with(kafka, b"a", b"b")
     row = kafka.fetch(topic, 7, last_fetched_epoch=EPOCH)
     assert row.error_code == 0

@@ -1,4 +1,4 @@
-"""Fetch sessions (KIP-227): name the partitions once, then only what changed."""
+"""Incremental fetch sessions (KIP-227)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from wire.messages.produce import ProduceRequest
 FEATURE = "fetch sessions"
 WHY = "KIP-227; FetchSession, FetchManager"
 ALSO = (ProduceRequest,)
-FULL, NONE = 0, -1  # session epochs: a new session, no session
+FULL, NONE = 0, -1  # session epochs: 0 creates a session, -1 fetches without one
 
 
 class Session:
-    """A fetcher that keeps count of its epochs."""
+    """A fetch session that tracks its own session epoch."""
 
     def __init__(self, kafka: Kafka, *wanted: tuple[Topic, Any]) -> None:
         self.kafka = kafka
@@ -31,7 +31,7 @@ class Session:
         self.epoch = 1
 
     def ask(self, *wanted: tuple[Topic, Any], forget: tuple[Topic, int] | None = None, **fields: Any) -> Any:
-        """The next incremental fetch."""
+        """Send the next incremental fetch."""
         if forget is not None:
             topic, partition = forget
             fields["forgotten_topics_data"] = [
@@ -43,7 +43,7 @@ class Session:
         return answer
 
     def rows(self, *wanted: tuple[Topic, Any], **options: Any) -> list[tuple[int, int]]:
-        """(partition, records) of each row of the next incremental fetch, which has no error."""
+        """Send the next incremental fetch, assert that it succeeds, and return (partition, record count) pairs."""
         answer = self.ask(*wanted, **options)
         assert (answer.error_code, answer.session_id) == (0, self.id)
         return [(index, len(records_in(row.records))) for _, index, row in parts(answer)]
@@ -51,7 +51,7 @@ class Session:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_new_session(kafka: Kafka) -> None:
-    """A full fetch with epoch 0 is answered with all its partitions and the id of a new session."""
+    """A full fetch with session epoch 0 returns all requested partitions and a new session ID."""
     topic = kafka.topic(2)
     kafka.produce(topic, b"a")
     session = Session(kafka, (topic, asked(0)), (topic, asked(1)))
@@ -61,7 +61,7 @@ def test_a_new_session(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_no_session(kafka: Kafka) -> None:
-    """A fetch with epoch -1 and id 0 is served, and no session is made."""
+    """A fetch with session ID 0 and epoch -1 succeeds without creating a session."""
     topic = kafka.topic()
     answer = kafka.ask(fetch_of((topic, asked(0)), session_id=0, session_epoch=NONE))
     assert (answer.error_code, answer.session_id) == (0, 0)
@@ -70,7 +70,7 @@ def test_no_session(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_a_session_of_nothing(kafka: Kafka) -> None:
-    """A full fetch of no partitions makes a session too, to which partitions can be added."""
+    """A full fetch with no partitions creates a session to which partitions can be added."""
     session, topic = Session(kafka), kafka.topic()
     assert session.id > 0
     assert session.rows((topic, asked(0))) == [(0, 0)]
@@ -78,7 +78,7 @@ def test_a_session_of_nothing(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_sessions_have_ids_of_their_own(kafka: Kafka) -> None:
-    """Two sessions have two ids, and each remembers what it was told."""
+    """Two sessions get different IDs and track their state independently."""
     topic = kafka.topic()
     first, second = Session(kafka, (topic, asked(0))), Session(kafka, (topic, asked(0)))
     assert first.id != second.id
@@ -89,7 +89,7 @@ def test_sessions_have_ids_of_their_own(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_only_what_changed(kafka: Kafka) -> None:
-    """An incremental fetch answers the partitions with something new, and leaves out the others."""
+    """An incremental fetch returns only the partitions that have changed."""
     topic = kafka.topic(3)
     session = Session(kafka, *((topic, asked(index)) for index in range(3)))
     assert session.rows() == []
@@ -99,7 +99,7 @@ def test_only_what_changed(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_the_offset_stays_until_it_is_moved(kafka: Kafka) -> None:
-    """A partition goes on at the offset that it was asked for last, until the fetcher names another."""
+    """The session keeps a partition's fetch offset until the client sends a new one."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     session = Session(kafka, (topic, asked(0)))
@@ -111,7 +111,7 @@ def test_the_offset_stays_until_it_is_moved(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_partition_is_added(kafka: Kafka) -> None:
-    """A partition that is new to the session is answered, also if it is empty, and then remembered."""
+    """A partition that is added to a session is returned once even if it is empty, and then only when it changes."""
     topic = kafka.topic(2)
     session = Session(kafka, (topic, asked(0)))
     assert session.rows((topic, asked(1))) == [(1, 0)]
@@ -122,7 +122,7 @@ def test_a_partition_is_added(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_partition_is_forgotten(kafka: Kafka) -> None:
-    """A partition that the fetcher forgets is not answered any more, whatever comes."""
+    """A partition in forgotten_topics_data is no longer returned, even if it gets new records."""
     topic = kafka.topic(2)
     session = Session(kafka, (topic, asked(0)), (topic, asked(1)))
     assert session.rows(forget=(topic, 0)) == []
@@ -133,7 +133,7 @@ def test_a_partition_is_forgotten(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY, also=ALSO)
 def test_several_partitions_are_forgotten(kafka: Kafka) -> None:
-    """All the partitions of a topic that one row names are forgotten."""
+    """One entry of forgotten_topics_data can remove several partitions from the session."""
     topic = kafka.topic(3)
     session = Session(kafka, *((topic, asked(index)) for index in range(3)))
     row = ForgottenTopic(topic=topic.name, topic_id=topic.id, partitions=[0, 2])
@@ -145,7 +145,7 @@ def test_several_partitions_are_forgotten(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_forgetting_what_is_not_there(kafka: Kafka) -> None:
-    """To forget a partition that the session does not have is no error."""
+    """Forgetting a partition that is not in the session is not an error."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     assert session.rows(forget=(topic, 7)) == []
@@ -156,10 +156,10 @@ def test_forgetting_what_is_not_there(kafka: Kafka) -> None:
     FetchRequest,
     versions="7+",
     feature=FEATURE,
-    why="FetchSession; an incremental fetch that empties the session",
+    why="FetchManager.newContext closes an empty session",
 )
 def test_the_last_partition_is_forgotten(kafka: Kafka) -> None:
-    """A session without partitions ends: the answer has id 0, and the id is unknown then."""
+    """Forgetting the last partition closes the session: the response has session ID 0, and the old ID is unknown."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     answer = session.ask(forget=(topic, 0))
@@ -169,7 +169,7 @@ def test_the_last_partition_is_forgotten(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why="FetchManager.newContext", also=ALSO)
 def test_the_last_partition_is_forgotten_and_asked_for(kafka: Kafka) -> None:
-    """A fetch that empties its session is served without one: what it names is read, although it forgets it as well."""
+    """A fetch that both requests and forgets the session's last partition returns its records without a session."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     kafka.produce(topic, b"a")
@@ -186,7 +186,7 @@ def test_the_last_partition_is_forgotten_and_asked_for(kafka: Kafka) -> None:
     also=ALSO,
 )
 def test_a_high_watermark_that_moved(kafka: Kafka) -> None:
-    """A partition whose high watermark moved is answered even where the limit leaves it no records."""
+    """An incremental fetch returns a partition whose high watermark changed, even if max_bytes excludes its records."""
     topic = kafka.topic(2)
     session = Session(kafka, (topic, asked(0)), (topic, asked(1)))
     kafka.produce(topic, b"a")
@@ -203,7 +203,7 @@ def test_a_high_watermark_that_moved(kafka: Kafka) -> None:
     also=(*ALSO, DeleteRecordsRequest),
 )
 def test_a_log_start_that_moved(kafka: Kafka) -> None:
-    """A partition whose log start moved is answered once more, without records."""
+    """An incremental fetch returns a partition once, without records, after its log start offset changed."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b")
     session = Session(kafka, (topic, asked(0, 2)))
@@ -218,11 +218,11 @@ def test_a_log_start_that_moved(kafka: Kafka) -> None:
     FetchRequest,
     versions="7+",
     feature=FEATURE,
-    why="FetchSession.CachedPartition: errors are always told",
+    why="FetchSession.CachedPartition: a partition with an error is always included",
     also=ALSO,
 )
 def test_errors_are_told_every_time(kafka: Kafka) -> None:
-    """A partition with an error is answered each time, until the error is gone."""
+    """Every incremental fetch returns a partition that has an error, until the error is resolved."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0, 5)))
     for _ in range(2):
@@ -235,11 +235,11 @@ def test_errors_are_told_every_time(kafka: Kafka) -> None:
     FetchRequest,
     versions="7+",
     feature=FEATURE,
-    why="FetchSession.IncrementalFetchContext: served partitions go to the end",
+    why="FetchSession.IncrementalFetchContext moves partitions that returned records to the end",
     also=ALSO,
 )
 def test_nobody_starves(kafka: Kafka) -> None:
-    """A partition that gave records goes to the end of the line, so that a small max_bytes serves all in turn."""
+    """A partition that returned records moves to the end of the session's order, so a small max_bytes starves none."""
     topic = kafka.topic(3)
     for partition in range(3):
         for _ in range(2):
@@ -253,7 +253,7 @@ def test_nobody_starves(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_unknown_session(kafka: Kafka) -> None:
-    """An id that no session has answers FETCH_SESSION_ID_NOT_FOUND, with id 0 and no partitions."""
+    """An unknown session ID returns FETCH_SESSION_ID_NOT_FOUND with session ID 0 and no partitions."""
     topic = kafka.topic()
     answer = kafka.ask(fetch_of((topic, asked(0)), session_id=123_456_789, session_epoch=1))
     assert (answer.error_code, answer.session_id) == (ErrorCode.FETCH_SESSION_ID_NOT_FOUND, 0)
@@ -262,7 +262,7 @@ def test_unknown_session(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_session_0_is_nobodys(kafka: Kafka) -> None:
-    """An incremental fetch with id 0 answers FETCH_SESSION_ID_NOT_FOUND."""
+    """An incremental fetch with session ID 0 returns FETCH_SESSION_ID_NOT_FOUND."""
     answer = kafka.ask(fetch_of(session_id=0, session_epoch=1))
     assert answer.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
@@ -270,7 +270,7 @@ def test_session_0_is_nobodys(kafka: Kafka) -> None:
 @pytest.mark.parametrize("epoch", [2, 2**31 - 1])
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_wrong_epoch(kafka: Kafka, epoch: int) -> None:
-    """An epoch that is not the next one answers INVALID_FETCH_SESSION_EPOCH, with id 0 and no partitions."""
+    """An unexpected session epoch returns INVALID_FETCH_SESSION_EPOCH with session ID 0 and no partitions."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     answer = session.ask(session_epoch=epoch)
@@ -280,7 +280,7 @@ def test_wrong_epoch(kafka: Kafka, epoch: int) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_an_epoch_twice(kafka: Kafka) -> None:
-    """An epoch that was used already answers INVALID_FETCH_SESSION_EPOCH; the right one goes on."""
+    """Reusing a session epoch returns INVALID_FETCH_SESSION_EPOCH, and the session stays valid."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     assert session.rows() == []
@@ -291,7 +291,7 @@ def test_an_epoch_twice(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_closing(kafka: Kafka) -> None:
-    """Epoch -1 with a session's id serves the fetch, answers id 0 and ends the session."""
+    """Epoch -1 with a session ID closes the session, performs a full fetch and returns session ID 0."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     answer = kafka.ask(fetch_of((topic, asked(0)), session_id=session.id, session_epoch=NONE))
@@ -302,7 +302,7 @@ def test_closing(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_a_new_one_for_an_old_one(kafka: Kafka) -> None:
-    """Epoch 0 with a session's id ends that session and makes another."""
+    """Epoch 0 with a session ID closes that session and creates a new one."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     answer = kafka.ask(fetch_of((topic, asked(0)), session_id=session.id, session_epoch=FULL))
@@ -313,7 +313,7 @@ def test_a_new_one_for_an_old_one(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7+", feature=FEATURE, why=WHY)
 def test_closing_what_is_not_there(kafka: Kafka) -> None:
-    """Epochs -1 and 0 with an id that no session has are served."""
+    """A fetch with epoch -1 or 0 succeeds even if its session ID is unknown."""
     topic = kafka.topic()
     for epoch in (NONE, FULL):
         answer = kafka.ask(fetch_of((topic, asked(0)), session_id=12345, session_epoch=epoch))
@@ -322,10 +322,14 @@ def test_closing_what_is_not_there(kafka: Kafka) -> None:
 
 
 @case(
-    FetchRequest, versions="7+", feature=FEATURE, why="KIP-227: a session belongs to no connection", also=ALSO
+    FetchRequest,
+    versions="7+",
+    feature=FEATURE,
+    why="KIP-227: a session is not bound to a connection",
+    also=ALSO,
 )
 def test_a_session_on_another_connection(kafka: Kafka, version: int) -> None:
-    """A session goes on when its fetcher comes by another connection."""
+    """A client can continue a fetch session on a different connection."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     kafka.produce(topic, b"a")
@@ -336,7 +340,7 @@ def test_a_session_on_another_connection(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="13+", feature=FEATURE, why="KIP-516; FetchManager.newContext")
 def test_from_names_to_ids(kafka: Kafka) -> None:
-    """A session begun with names and continued with ids answers FETCH_SESSION_TOPIC_ID_ERROR."""
+    """A session that was created with topic names returns FETCH_SESSION_TOPIC_ID_ERROR to a fetch that uses topic IDs."""
     topic = kafka.topic()
     first = kafka.ask(fetch_of((topic, asked(0)), session_id=0, session_epoch=FULL), 12)
     answer = kafka.ask(fetch_of(session_id=first.session_id, session_epoch=1))
@@ -346,9 +350,9 @@ def test_from_names_to_ids(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="7-12", feature=FEATURE, why="KIP-516; FetchManager.newContext")
 def test_from_ids_to_names(kafka: Kafka) -> None:
-    """A session begun with ids and continued with names answers FETCH_SESSION_TOPIC_ID_ERROR."""
+    """A session that was created with topic IDs returns FETCH_SESSION_TOPIC_ID_ERROR to a fetch that uses topic names."""
     if not kafka.announces(FetchRequest, 13):
-        pytest.skip("the broker knows no topic ids")
+        pytest.skip("the broker does not support topic IDs (Fetch v13)")
     topic = kafka.topic()
     first = kafka.ask(fetch_of((topic, asked(0)), session_id=0, session_epoch=FULL), 13)
     answer = kafka.ask(fetch_of(session_id=first.session_id, session_epoch=1))
@@ -357,7 +361,7 @@ def test_from_ids_to_names(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="13+", feature=FEATURE, why="KIP-516; FetchSession.CachedPartition")
 def test_an_unknown_topic_in_a_session(kafka: Kafka) -> None:
-    """A session may hold an id that is unknown: the others are served beside it, and it is told each time."""
+    """An unknown topic ID stays in the session and returns UNKNOWN_TOPIC_ID on every fetch. Other topics are unaffected."""
     topic, missing = kafka.topic(), nowhere(kafka)
     session = Session(kafka, (topic, asked(0)), (missing, asked(0)))
     assert part(session.first, missing).error_code == ErrorCode.UNKNOWN_TOPIC_ID
@@ -373,7 +377,7 @@ def test_an_unknown_topic_in_a_session(kafka: Kafka) -> None:
     also=(DeleteTopicsRequest,),
 )
 def test_a_topic_made_anew_under_a_session(kafka: Kafka) -> None:
-    """In a session a deleted topic is UNKNOWN_TOPIC_OR_PARTITION, and INCONSISTENT_TOPIC_ID when another has its name."""
+    """In a session, a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and INCONSISTENT_TOPIC_ID once it is recreated."""
     topic = kafka.topic()
     session = Session(kafka, (topic, asked(0)))
     state = DeleteTopicState(name=topic.name)
@@ -389,7 +393,7 @@ def test_a_topic_made_anew_under_a_session(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_changed_limits_are_kept(kafka: Kafka) -> None:
-    """A partition's new limit stays until it is changed again."""
+    """The session keeps a partition's partition_max_bytes until the client sends a new value."""
     topic = kafka.topic()
     for _ in range(4):
         kafka.produce(topic, b"x" * 100)
@@ -401,7 +405,7 @@ def test_changed_limits_are_kept(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_session_waits(kafka: Kafka, version: int) -> None:
-    """An incremental fetch that finds nothing new waits, and a record in any of its partitions ends that."""
+    """An incremental fetch with no new data waits, and returns when any partition in the session gets a record."""
     topic = kafka.topic(3)
     session = Session(kafka, *((topic, asked(index)) for index in range(3)))
     connection = kafka.connection(about=fetch_of((topic, asked(0))))

@@ -1,4 +1,4 @@
-"""How long Fetch waits: for min_bytes, for max_wait_ms, and what ends the waiting early."""
+"""Long polling in Fetch: min_bytes, max_wait_ms, and the events that complete a waiting fetch."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from wire.messages.produce import ProduceRequest
 FEATURE = "long polls"
 WHY = "DelayedFetch; ReplicaManager.fetchMessages"
 ALSO = (ProduceRequest,)
-LONG_MS = 20_000  # a wait that no check sits out
-SOON_S = 5.0  # within which an answer is "at once", on a busy machine
+LONG_MS = 20_000  # longer than any check waits for a response
+SOON_S = 5.0  # a response within this time counts as immediate, even on a busy machine
 TOPIC_IDS_FROM = 13
 
 
 def took(work: Callable[[], Any]) -> tuple[Any, float]:
-    """(result, seconds)"""
+    """Return the result of `work` and its duration in seconds."""
     start = time.monotonic()
     result = work()
     return result, time.monotonic() - start
 
 
 def waiting(kafka: Kafka, version: int, request: Any) -> Connection:
-    """A connection on which this fetch waits, and has not been answered for a while."""
+    """Send the fetch on a new connection, assert that it is waiting, and return the connection."""
     connection = kafka.connection(about=request)
     connection.send(request, version)
     assert connection.silent(0.15)
@@ -40,7 +40,7 @@ def waiting(kafka: Kafka, version: int, request: Any) -> Connection:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY)
 def test_nothing_comes(kafka: Kafka) -> None:
-    """Without records the answer comes after max_wait_ms, not before, with no records and no error."""
+    """A fetch that finds no records waits for max_wait_ms and then returns no records and no error."""
     topic = kafka.topic()
     answer, seconds = took(lambda: kafka.ask(fetch_of((topic, asked(0)), max_wait_ms=300)))
     assert (part(answer, topic).error_code, len(part(answer, topic).records)) == (0, 0)
@@ -50,7 +50,7 @@ def test_nothing_comes(kafka: Kafka) -> None:
 @pytest.mark.parametrize("max_wait_ms", [0, -1])
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY)
 def test_no_time_to_wait(kafka: Kafka, max_wait_ms: int) -> None:
-    """With max_wait_ms of 0 or less the answer comes at once."""
+    """With max_wait_ms of 0 or less, a fetch returns immediately."""
     topic = kafka.topic()
     answer = kafka.ask(fetch_of((topic, asked(0)), max_wait_ms=max_wait_ms, min_bytes=1000), timeout_s=SOON_S)
     assert part(answer, topic).error_code == 0
@@ -59,7 +59,7 @@ def test_no_time_to_wait(kafka: Kafka, max_wait_ms: int) -> None:
 @pytest.mark.parametrize("min_bytes", [0, -1])
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY)
 def test_no_bytes_wanted(kafka: Kafka, min_bytes: int) -> None:
-    """With min_bytes of 0 or less the answer comes at once, however long it might wait."""
+    """With min_bytes of 0 or less, a fetch returns immediately, regardless of max_wait_ms."""
     topic = kafka.topic()
     answer = kafka.ask(
         fetch_of((topic, asked(0)), max_wait_ms=LONG_MS, min_bytes=min_bytes), timeout_s=SOON_S
@@ -69,7 +69,7 @@ def test_no_bytes_wanted(kafka: Kafka, min_bytes: int) -> None:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY, also=ALSO)
 def test_enough_is_there(kafka: Kafka) -> None:
-    """Where min_bytes are there already nothing waits."""
+    """A fetch returns immediately if min_bytes are already available."""
     topic = kafka.topic()
     data = batch(b"x" * 100)
     kafka.produce(topic, records=data)
@@ -81,7 +81,7 @@ def test_enough_is_there(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_byte_is_missing(kafka: Kafka) -> None:
-    """One byte less than min_bytes is waited for, and then what is there is given."""
+    """A fetch that is one byte short of min_bytes waits for max_wait_ms and then returns the available records."""
     topic = kafka.topic()
     data = batch(b"x" * 100)
     kafka.produce(topic, records=data)
@@ -93,7 +93,7 @@ def test_a_byte_is_missing(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY, also=ALSO)
 def test_an_append_wakes(kafka: Kafka, version: int) -> None:
-    """A fetch that waits is answered as soon as a record comes, and with it."""
+    """A waiting fetch returns as soon as a record is appended, and includes that record."""
     topic = kafka.topic()
     connection = waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=LONG_MS))
     kafka.produce(topic, b"here it is")
@@ -104,7 +104,7 @@ def test_an_append_wakes(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_an_append_with_acks_0_and_1_wakes(kafka: Kafka, version: int) -> None:
-    """It does not matter with which acks the record came."""
+    """Records that are produced with acks=0 or acks=1 also complete a waiting fetch."""
     topic = kafka.topic()
     for offset, acks in enumerate((0, 1)):
         connection = waiting(kafka, version, fetch_of((topic, asked(0, offset)), max_wait_ms=LONG_MS))
@@ -115,7 +115,7 @@ def test_an_append_with_acks_0_and_1_wakes(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY, also=ALSO)
 def test_too_little_does_not_wake(kafka: Kafka, version: int) -> None:
-    """An append that does not reach min_bytes leaves the fetch waiting; the one that does ends it, with all of them."""
+    """A fetch keeps waiting until the appended records reach min_bytes, and then returns all of them."""
     topic = kafka.topic()
     data = batch(b"x" * 100)
     request = fetch_of((topic, asked(0)), max_wait_ms=LONG_MS, min_bytes=2 * len(data))
@@ -128,7 +128,7 @@ def test_too_little_does_not_wake(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="4+", feature=FEATURE, why=WHY, also=ALSO)
 def test_min_bytes_count_over_all_partitions(kafka: Kafka, version: int) -> None:
-    """min_bytes are those of all partitions together."""
+    """min_bytes applies to the total over all partitions in the request."""
     topic = kafka.topic(2)
     data = batch(b"x" * 100)
     request = fetch_of((topic, asked(0)), (topic, asked(1)), max_wait_ms=LONG_MS, min_bytes=2 * len(data))
@@ -141,7 +141,7 @@ def test_min_bytes_count_over_all_partitions(kafka: Kafka, version: int) -> None
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_other_partitions_do_not_wake(kafka: Kafka, version: int) -> None:
-    """An append to a partition that was not asked for wakes nobody."""
+    """An append to a partition that is not in the request does not complete a waiting fetch."""
     topic = kafka.topic(2)
     connection = waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=700))
     kafka.produce(topic, b"a", partition=1)
@@ -151,7 +151,7 @@ def test_other_partitions_do_not_wake(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_min_bytes_above_max_bytes(kafka: Kafka) -> None:
-    """More than max_bytes is never waited for."""
+    """If min_bytes exceeds max_bytes, a fetch returns as soon as max_bytes are available."""
     topic = kafka.topic()
     data = batch(b"x" * 100)
     kafka.produce(topic, records=data)
@@ -167,7 +167,7 @@ def test_min_bytes_above_max_bytes(kafka: Kafka) -> None:
     also=ALSO,
 )
 def test_an_error_is_told_at_once(kafka: Kafka) -> None:
-    """An offset out of range is answered at once, also beside a partition that would wait."""
+    """A fetch returns immediately if one partition has OFFSET_OUT_OF_RANGE, even if another partition has no records."""
     topic = kafka.topic(2)
     request = fetch_of((topic, asked(0)), (topic, asked(1, 9)), max_wait_ms=LONG_MS)
     answer = kafka.ask(request, timeout_s=SOON_S)
@@ -176,10 +176,13 @@ def test_an_error_is_told_at_once(kafka: Kafka) -> None:
 
 
 @case(
-    FetchRequest, versions="4+", feature=FEATURE, why="KafkaApis.handleFetchRequest: nothing is left to read"
+    FetchRequest,
+    versions="4+",
+    feature=FEATURE,
+    why="KafkaApis.handleFetchRequest: no partition is left to read",
 )
 def test_nothing_but_unknown_topics(kafka: Kafka) -> None:
-    """Where no partition that was asked for exists nothing waits."""
+    """A fetch for only unknown topics returns immediately."""
     topic = nowhere(kafka)
     answer = kafka.ask(fetch_of((topic, asked(0)), max_wait_ms=LONG_MS), timeout_s=SOON_S)
     assert part(answer, topic).error_code in (
@@ -192,10 +195,10 @@ def test_nothing_but_unknown_topics(kafka: Kafka) -> None:
     FetchRequest,
     versions="latest",
     feature=FEATURE,
-    why="KafkaApis.handleFetchRequest: erroneous partitions are put in at the end",
+    why="KafkaApis.handleFetchRequest adds unknown partitions to the response after the read",
 )
 def test_an_unknown_topic_does_not_hurry(kafka: Kafka, version: int) -> None:
-    """An unknown topic beside a partition that has nothing new does not end the waiting."""
+    """An unknown topic does not end the wait for the other partitions in the request."""
     topic, missing = kafka.topic(), nowhere(kafka)
     request = fetch_of((topic, asked(0)), (missing, asked(0)), max_wait_ms=300)
     answer, seconds = took(lambda: kafka.ask(request))
@@ -207,11 +210,11 @@ def test_an_unknown_topic_does_not_hurry(kafka: Kafka, version: int) -> None:
     FetchRequest,
     versions="latest",
     feature=FEATURE,
-    why="SocketServer: one request of a connection at a time",
+    why="SocketServer processes one request per connection at a time",
     also=ALSO,
 )
 def test_requests_behind_a_waiting_fetch(kafka: Kafka, version: int) -> None:
-    """A request behind a fetch that waits, on the same connection, is answered after it."""
+    """A request that follows a waiting fetch on the same connection is processed only after the fetch completes."""
     topic = kafka.topic()
     connection = kafka.connection(about=produce_request(topic, None))
     connection.send(fetch_of((topic, asked(0)), max_wait_ms=300), version)
@@ -224,7 +227,7 @@ def test_requests_behind_a_waiting_fetch(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_many_wait_for_one(kafka: Kafka, version: int) -> None:
-    """One append wakes everybody who waits for the partition."""
+    """One append completes all fetches that are waiting on the partition."""
     topic = kafka.topic()
     connections = [
         waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=LONG_MS)) for _ in range(3)
@@ -236,7 +239,7 @@ def test_many_wait_for_one(kafka: Kafka, version: int) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=(*ALSO, DeleteTopicsRequest))
 def test_a_topic_deleted_under_a_waiting_fetch(kafka: Kafka, version: int) -> None:
-    """A fetch that waits for a topic that is deleted meanwhile is answered early, with an error of the partition."""
+    """Deleting a topic completes a waiting fetch early with an error for the partition."""
     topic = kafka.topic()
     connection = waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=LONG_MS))
     state = DeleteTopicState(name=topic.name)
@@ -252,7 +255,7 @@ def test_a_topic_deleted_under_a_waiting_fetch(kafka: Kafka, version: int) -> No
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=ALSO)
 def test_a_waiter_that_left(kafka: Kafka, version: int) -> None:
-    """A client that goes while its fetch waits does no harm: the record comes to the others."""
+    """A client that disconnects during a waiting fetch does not affect other fetches on the partition."""
     topic = kafka.topic()
     gone = waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=LONG_MS))
     stays = waiting(kafka, version, fetch_of((topic, asked(0)), max_wait_ms=LONG_MS))

@@ -1,4 +1,4 @@
-"""OffsetForLeaderEpoch: where the records of an epoch end. Fresh partitions have epoch 0 and no other."""
+"""OffsetForLeaderEpoch. All cases use new partitions, whose only leader epoch is 0."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EPOCH_FROM = 1
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why=WHY, also=(ProduceRequest,))
 def test_the_current_epoch(kafka: Kafka, version: int) -> None:
-    """The leader's epoch ends at the end of the log."""
+    """The end offset of the current leader epoch is the log end offset."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b")
     row = part(kafka.ask(epochs_of((topic, 0, 0))), topic)
@@ -28,7 +28,7 @@ def test_the_current_epoch(kafka: Kafka, version: int) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why=WHY)
 def test_the_current_epoch_of_an_empty_log(kafka: Kafka) -> None:
-    """In an empty log the leader's epoch ends at 0."""
+    """In an empty log, the end offset of the current leader epoch is 0."""
     topic = kafka.topic()
     row = part(kafka.ask(epochs_of((topic, 0, 0))), topic)
     assert (row.error_code, row.end_offset) == (0, 0)
@@ -37,7 +37,7 @@ def test_the_current_epoch_of_an_empty_log(kafka: Kafka) -> None:
 @pytest.mark.parametrize("epoch", [1, 2**31 - 1])
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why=WHY, also=(ProduceRequest,))
 def test_an_epoch_that_never_was(kafka: Kafka, epoch: int) -> None:
-    """An epoch above the leader's is unknown: -1 and -1, and no error."""
+    """An epoch above the leader's returns leader epoch -1, end offset -1 and no error."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     row = part(kafka.ask(epochs_of((topic, 0, epoch))), topic)
@@ -46,7 +46,7 @@ def test_an_epoch_that_never_was(kafka: Kafka, epoch: int) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why=WHY, also=(ProduceRequest,))
 def test_no_epoch(kafka: Kafka) -> None:
-    """The epoch -1 ends nowhere: -1 and -1."""
+    """Epoch -1 returns leader epoch -1, end offset -1 and no error."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     row = part(kafka.ask(epochs_of((topic, 0, -1))), topic)
@@ -55,7 +55,7 @@ def test_no_epoch(kafka: Kafka) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why=WHY, also=(ProduceRequest, DeleteRecordsRequest))
 def test_after_records_were_deleted(kafka: Kafka) -> None:
-    """The end of the epoch stays when the log starts later."""
+    """DeleteRecords does not change the end offset of a leader epoch."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     kafka.ask(deletion_of((topic, 0, 2)))
@@ -73,7 +73,9 @@ def test_after_records_were_deleted(kafka: Kafka) -> None:
     why="KIP-320; Partition.checkCurrentLeaderEpoch",
 )
 def test_current_leader_epoch(kafka: Kafka, current: int, code: int) -> None:
-    """The right current epoch and -1 are served; one to come answers UNKNOWN_LEADER_EPOCH, one below FENCED_LEADER_EPOCH."""
+    """A current_leader_epoch above the leader's returns UNKNOWN_LEADER_EPOCH, and one below it returns
+    FENCED_LEADER_EPOCH. The leader's epoch and -1 succeed.
+    """
     topic = kafka.topic()
     row = part(kafka.ask(epochs_of((topic, 0, 0), current=current)), topic)
     assert (row.error_code, row.end_offset) == (code, -1 if code else 0)
@@ -81,7 +83,7 @@ def test_current_leader_epoch(kafka: Kafka, current: int, code: int) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why="KafkaApis.handleOffsetForLeaderEpochRequest")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION, -1 and -1."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION with leader epoch -1 and end offset -1."""
     topic = nowhere(kafka)
     row = part(kafka.ask(epochs_of((topic, 0, 0))), topic)
     assert row.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -90,7 +92,7 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why="ReplicaManager.lastOffsetForLeaderEpoch")
 def test_unknown_partition(kafka: Kafka) -> None:
-    """A partition that the topic does not have fails alone."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION without affecting the other partitions."""
     topic = kafka.topic()
     answer = kafka.ask(epochs_of((topic, 0, 0), (topic, 1, 0)))
     assert part(answer, topic, 0).error_code == 0
@@ -99,7 +101,7 @@ def test_unknown_partition(kafka: Kafka) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why="ReplicaManager.lastOffsetForLeaderEpoch")
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition named twice is answered twice, in order."""
+    """A partition that appears twice in the request gets two results, in request order."""
     topic = kafka.topic()
     rows = [row for *_, row in parts(kafka.ask(epochs_of((topic, 0, 0), (topic, 0, 5))))]
     assert [row.end_offset for row in rows] == [0, -1]
@@ -108,7 +110,7 @@ def test_a_partition_named_twice(kafka: Kafka) -> None:
 @pytest.mark.parametrize("replica_id", [-1, -2, 4711])
 @case(OffsetForLeaderEpochRequest, versions="3+", feature=FEATURE, why="KIP-320", also=(ProduceRequest,))
 def test_replica_id(kafka: Kafka, replica_id: int) -> None:
-    """Who asks makes no difference."""
+    """The result does not depend on the request's replica_id."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     row = part(kafka.ask(epochs_of((topic, 0, 0), replica_id=replica_id)), topic)
@@ -117,7 +119,7 @@ def test_replica_id(kafka: Kafka, replica_id: int) -> None:
 
 @case(OffsetForLeaderEpochRequest, feature=FEATURE, why="KafkaApis.handleOffsetForLeaderEpochRequest")
 def test_no_topics(kafka: Kafka) -> None:
-    """A request for nothing answers nothing."""
+    """A request with no topics gets a response with no topics."""
     assert not kafka.ask(epochs_of()).topics
 
 

@@ -1,4 +1,4 @@
-"""ListOffsets: the offset of a point in time, or of one of the named points."""
+"""ListOffsets: lookups by timestamp and by the special timestamps -1 to -6."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def row(kafka: Kafka, topic: Topic, timestamp: int, **options: Any) -> Any:
 
 
 def found(kafka: Kafka, topic: Topic, timestamp: int, **options: Any) -> tuple[int, int]:
-    """(timestamp, offset) of an answer without error."""
+    """Assert that the lookup succeeds and return its (timestamp, offset)."""
     answer = row(kafka, topic, timestamp, **options)
     assert answer.error_code == 0, ErrorCode(answer.error_code)
     return answer.timestamp, answer.offset
@@ -44,12 +44,12 @@ def timed(*times: int) -> list[Record]:
     return [Record(0, time, None, b"%d" % time) for time in times]
 
 
-# --- named
+# --- special timestamps
 
 
 @named(versions="1+", why="KIP-79; UnifiedLog.fetchOffsetByTimestamp", also=WRITES)
 def test_latest(kafka: Kafka, version: int) -> None:
-    """-1 is the offset behind the last record, without a timestamp, with the leader's epoch."""
+    """Timestamp -1 (latest) returns the offset after the last record, timestamp -1 and the leader epoch."""
     topic = topic_with(kafka, b"a", b"b")
     answer = row(kafka, topic, LATEST)
     assert (answer.error_code, answer.timestamp, answer.offset) == (0, -1, 2)
@@ -58,7 +58,7 @@ def test_latest(kafka: Kafka, version: int) -> None:
 
 @named(versions="1+", why="KIP-79; UnifiedLog.fetchOffsetByTimestamp", also=WRITES)
 def test_earliest(kafka: Kafka, version: int) -> None:
-    """-2 is the offset of the first record, without a timestamp, with the record's epoch."""
+    """Timestamp -2 (earliest) returns the log start offset, timestamp -1 and the first record's leader epoch."""
     topic = topic_with(kafka, b"a", b"b")
     answer = row(kafka, topic, EARLIEST)
     assert (answer.error_code, answer.timestamp, answer.offset) == (0, -1, 0)
@@ -68,13 +68,13 @@ def test_earliest(kafka: Kafka, version: int) -> None:
 @pytest.mark.parametrize("timestamp", [LATEST, EARLIEST])
 @named(versions="1+", why="UnifiedLog.fetchOffsetByTimestamp")
 def test_ends_of_an_empty_log(kafka: Kafka, timestamp: int) -> None:
-    """Both ends of an empty log are 0."""
+    """In an empty log, the earliest and latest offsets are both 0."""
     assert found(kafka, kafka.topic(), timestamp) == (-1, 0)
 
 
 @named(versions="1+", why="UnifiedLog.fetchOffsetByTimestamp", also=WRITES_AND_DELETES)
 def test_ends_after_everything_was_deleted(kafka: Kafka) -> None:
-    """A log whose records are all deleted begins where it ends."""
+    """After all records are deleted, the earliest offset equals the latest offset."""
     topic = topic_with(kafka, b"a", b"b")
     kafka.ask(deletion_of((topic, 0, -1)))
     assert found(kafka, topic, EARLIEST) == (-1, 2)
@@ -83,7 +83,7 @@ def test_ends_after_everything_was_deleted(kafka: Kafka) -> None:
 
 @named(versions="7+", why="KIP-734; UnifiedLog.fetchOffsetByTimestamp", also=WRITES)
 def test_max_timestamp(kafka: Kafka) -> None:
-    """-3 is the record with the greatest timestamp, with that timestamp."""
+    """Timestamp -3 (max timestamp) returns the offset and timestamp of the record with the largest timestamp."""
     topic = topic_with(kafka, *timed(T, T + 50, T + 20), retention_ms=FOREVER)
     kafka.produce(topic, *timed(T + 30, T + 40))
     assert found(kafka, topic, MAX_TIMESTAMP) == (T + 50, 1)
@@ -91,7 +91,7 @@ def test_max_timestamp(kafka: Kafka) -> None:
 
 @named(versions="7+", why="KIP-734; LogSegment.maxTimestampAndOffsetSoFar", also=WRITES)
 def test_max_timestamp_twice(kafka: Kafka) -> None:
-    """Of several records with the greatest timestamp the first one is told."""
+    """If several records share the largest timestamp, timestamp -3 returns the first of them."""
     topic = topic_with(kafka, *timed(T, T + 50, T + 50), retention_ms=FOREVER)
     kafka.produce(topic, *timed(T + 50))
     assert found(kafka, topic, MAX_TIMESTAMP) == (T + 50, 1)
@@ -100,7 +100,7 @@ def test_max_timestamp_twice(kafka: Kafka) -> None:
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.ZSTD], ids=lambda codec: codec.name.lower())
 @named(versions="latest", why="KIP-734; KAFKA-16341", also=WRITES)
 def test_max_timestamp_inside_a_compressed_batch(kafka: Kafka, codec: Codec) -> None:
-    """-3 is exact inside a compressed batch."""
+    """Timestamp -3 returns the exact record offset inside a compressed batch."""
     topic = kafka.topic(retention_ms=FOREVER)
     kafka.produce(topic, *timed(T, T + 90, T + 20), codec=codec)
     assert found(kafka, topic, MAX_TIMESTAMP) == (T + 90, 1)
@@ -108,13 +108,13 @@ def test_max_timestamp_inside_a_compressed_batch(kafka: Kafka, codec: Codec) -> 
 
 @named(versions="7+", why="KIP-734")
 def test_max_timestamp_of_an_empty_log(kafka: Kafka) -> None:
-    """An empty log has no greatest timestamp: -1 and -1, and no error."""
+    """In an empty log, timestamp -3 returns offset -1, timestamp -1 and no error."""
     assert found(kafka, kafka.topic(), MAX_TIMESTAMP) == HALF_EMPTY
 
 
 @named(versions="8+", why="KIP-405", also=WRITES_AND_DELETES)
 def test_earliest_local(kafka: Kafka) -> None:
-    """Without tiered storage -4 is the log start, as -2."""
+    """Without tiered storage, timestamp -4 (earliest local) returns the log start offset."""
     topic = topic_with(kafka, b"a", b"b")
     kafka.ask(deletion_of((topic, 0, 1)))
     assert found(kafka, topic, EARLIEST_LOCAL) == (-1, 1)
@@ -122,7 +122,7 @@ def test_earliest_local(kafka: Kafka) -> None:
 
 @named(versions="9+", why="KIP-1005", also=WRITES)
 def test_latest_tiered(kafka: Kafka) -> None:
-    """Without tiered storage -5 is nothing: offset -1, no error, no epoch."""
+    """Without tiered storage, timestamp -5 (latest tiered) returns offset -1, leader epoch -1 and no error."""
     topic = topic_with(kafka, b"a")
     answer = row(kafka, topic, LATEST_TIERED)
     assert (answer.error_code, answer.timestamp, answer.offset, answer.leader_epoch) == (0, -1, -1, -1)
@@ -130,7 +130,7 @@ def test_latest_tiered(kafka: Kafka) -> None:
 
 @named(versions="11+", why="KIP-1023", also=WRITES)
 def test_earliest_pending_upload(kafka: Kafka) -> None:
-    """Without tiered storage -6 is nothing: offset -1, no error, no epoch."""
+    """Without tiered storage, timestamp -6 (earliest pending upload) returns offset -1, leader epoch -1 and no error."""
     topic = topic_with(kafka, b"a")
     answer = row(kafka, topic, EARLIEST_PENDING_UPLOAD)
     assert (answer.error_code, answer.timestamp, answer.offset, answer.leader_epoch) == (0, -1, -1, -1)
@@ -139,7 +139,7 @@ def test_earliest_pending_upload(kafka: Kafka) -> None:
 @pytest.mark.parametrize("timestamp", list(FIRST_VERSION))
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest")
 def test_names_that_come_later(kafka: Kafka, version: int, timestamp: int) -> None:
-    """A named point that the version does not have yet answers UNSUPPORTED_VERSION for its partition."""
+    """A special timestamp that is newer than the request version returns UNSUPPORTED_VERSION for the partition."""
     answer = row(kafka, kafka.topic(), timestamp)
     if version < FIRST_VERSION[timestamp]:
         assert (answer.error_code, answer.offset) == (ErrorCode.UNSUPPORTED_VERSION, -1)
@@ -150,17 +150,17 @@ def test_names_that_come_later(kafka: Kafka, version: int, timestamp: int) -> No
 @pytest.mark.parametrize("timestamp", [-7, -100])
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest")
 def test_names_that_nobody_knows(kafka: Kafka, timestamp: int) -> None:
-    """Other negative timestamps answer UNSUPPORTED_VERSION."""
+    """An undefined negative timestamp returns UNSUPPORTED_VERSION."""
     answer = row(kafka, kafka.topic(), timestamp)
     assert (answer.error_code, answer.timestamp, answer.offset) == (ErrorCode.UNSUPPORTED_VERSION, -1, -1)
 
 
-# --- by time
+# --- lookups by timestamp
 
 
 @by_time(versions="1+", why="KIP-79; FileRecords.searchForTimestamp", also=WRITES)
 def test_the_first_record_not_older(kafka: Kafka, version: int) -> None:
-    """A time answers the first record that is not older, with its own timestamp and epoch."""
+    """A lookup returns the offset, timestamp and leader epoch of the first record at or after the requested timestamp."""
     topic = topic_with(kafka, *timed(T, T + 10), retention_ms=FOREVER)
     kafka.produce(topic, *timed(T + 20, T + 30))
     assert found(kafka, topic, T) == (T, 0)
@@ -173,7 +173,7 @@ def test_the_first_record_not_older(kafka: Kafka, version: int) -> None:
 
 @by_time(versions="1+", why="KIP-79", also=WRITES)
 def test_before_everything(kafka: Kafka) -> None:
-    """A time before the first record, also 0, answers the first record."""
+    """A timestamp before the first record, including 0, returns the first record."""
     topic = topic_with(kafka, *timed(T, T + 10), retention_ms=FOREVER)
     assert found(kafka, topic, 0) == (T, 0)
     assert found(kafka, topic, T - 1) == (T, 0)
@@ -181,7 +181,7 @@ def test_before_everything(kafka: Kafka) -> None:
 
 @by_time(versions="1+", why="KIP-79", also=WRITES)
 def test_after_everything(kafka: Kafka) -> None:
-    """A time after the last record answers offset -1 and timestamp -1, and no error."""
+    """A timestamp after the last record returns offset -1, timestamp -1 and no error."""
     topic = topic_with(kafka, *timed(T, T + 10), retention_ms=FOREVER)
     answer = row(kafka, topic, T + 11)
     assert (answer.error_code, answer.timestamp, answer.offset, answer.leader_epoch) == (0, -1, -1, -1)
@@ -190,13 +190,13 @@ def test_after_everything(kafka: Kafka) -> None:
 
 @by_time(versions="1+", why="KIP-79")
 def test_in_an_empty_log(kafka: Kafka) -> None:
-    """An empty log answers offset -1 and timestamp -1, and no error."""
+    """A timestamp lookup in an empty log returns offset -1, timestamp -1 and no error."""
     assert found(kafka, kafka.topic(), now_ms()) == HALF_EMPTY
 
 
 @by_time(versions="1+", why="KIP-79; FileRecords.searchForTimestamp", also=WRITES)
 def test_equal_times(kafka: Kafka) -> None:
-    """Of several records of one time the first is told, within a batch and over batches."""
+    """If several records have the requested timestamp, the lookup returns the first of them."""
     topic = topic_with(kafka, *timed(T, T + 5, T + 5), retention_ms=FOREVER)
     kafka.produce(topic, *timed(T + 5, T + 5))
     assert found(kafka, topic, T + 5) == (T + 5, 1)
@@ -204,7 +204,7 @@ def test_equal_times(kafka: Kafka) -> None:
 
 @by_time(versions="1+", why="KIP-79; FileRecords.searchForTimestamp", also=WRITES)
 def test_times_out_of_order(kafka: Kafka) -> None:
-    """Where times go back, the lowest offset whose record is not older counts, not the nearest time."""
+    """With out-of-order timestamps, a lookup returns the lowest offset at or after the timestamp, not the closest match."""
     topic = topic_with(kafka, *timed(T + 100), retention_ms=FOREVER)
     kafka.produce(topic, *timed(T, T + 50))
     kafka.produce(topic, *timed(T + 20, T + 200))
@@ -217,7 +217,7 @@ def test_times_out_of_order(kafka: Kafka) -> None:
 )
 @by_time(versions="latest", why="KIP-79; FileRecords.searchForTimestamp", also=WRITES)
 def test_inside_a_compressed_batch(kafka: Kafka, codec: Codec) -> None:
-    """The search is exact inside compressed batches."""
+    """A timestamp lookup returns the exact record offset inside a compressed batch."""
     topic = kafka.topic(retention_ms=FOREVER)
     kafka.produce(topic, records=batch(*timed(*(T + number for number in range(50))), codec=codec))
     assert found(kafka, topic, T + 33) == (T + 33, 33)
@@ -225,7 +225,7 @@ def test_inside_a_compressed_batch(kafka: Kafka, codec: Codec) -> None:
 
 @by_time(versions="latest", why="KIP-79; UnifiedLog.fetchOffsetByTimestamp", also=WRITES_AND_DELETES)
 def test_deleted_records_are_not_found(kafka: Kafka) -> None:
-    """A record below the log start is not found, even inside the batch that the start cuts."""
+    """A timestamp lookup skips records below the log start offset, even within the batch that contains that offset."""
     topic = topic_with(kafka, *timed(T, T + 1, T + 2), retention_ms=FOREVER)
     kafka.ask(deletion_of((topic, 0, 2)))
     assert found(kafka, topic, T) == (T + 2, 2)
@@ -233,7 +233,7 @@ def test_deleted_records_are_not_found(kafka: Kafka) -> None:
 
 @by_time(versions="latest", why="RecordBatch.NO_TIMESTAMP", also=WRITES)
 def test_records_without_a_time(kafka: Kafka) -> None:
-    """Records without a timestamp are older than every time."""
+    """A timestamp lookup skips records without a timestamp (-1)."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", timestamp_ms=-1)
     kafka.produce(topic, b"b", timestamp_ms=now_ms())
@@ -242,7 +242,7 @@ def test_records_without_a_time(kafka: Kafka) -> None:
 
 @by_time(versions="latest", why="KIP-79; TimeIndex", also=WRITES)
 def test_over_many_batches(kafka: Kafka) -> None:
-    """The search is exact over 100 batches of 4 KB, more than an index has entries."""
+    """A timestamp lookup is exact in a log of 100 batches, even for batches that have no index entry."""
     topic = kafka.topic(retention_ms=FOREVER, index_interval_bytes=8192)
     for number in range(100):
         kafka.produce(topic, Record(0, T + 10 * number, None, b"x" * 4000))
@@ -263,7 +263,7 @@ def test_over_many_batches(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_read_committed(kafka: Kafka, timestamp: int) -> None:
-    """Where no transaction is open, read_committed ends where everything ends."""
+    """With read_committed and no open transaction, the earliest and latest offsets are the same as with read_uncommitted."""
     topic = topic_with(kafka, b"a", b"b")
     assert found(kafka, topic, timestamp, isolation_level=1) == (-1, 2 if timestamp == LATEST else 0)
 
@@ -276,7 +276,7 @@ def test_read_committed(kafka: Kafka, timestamp: int) -> None:
     differs="isolation-level",
 )
 def test_unknown_isolation_level(kafka: Kafka) -> None:
-    """An isolation level that nobody knows is an error of each partition."""
+    """An unknown isolation level returns INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR for each partition."""
     answer = row(kafka, kafka.topic(), LATEST, isolation_level=2)
     assert answer.error_code in (ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INVALID_REQUEST)
     assert answer.offset == -1
@@ -294,7 +294,9 @@ def test_unknown_isolation_level(kafka: Kafka) -> None:
     also=WRITES,
 )
 def test_current_leader_epoch(kafka: Kafka, epoch: int, code: int) -> None:
-    """The right epoch and -1 are served; one to come answers UNKNOWN_LEADER_EPOCH, one below FENCED_LEADER_EPOCH."""
+    """A current_leader_epoch above the leader's returns UNKNOWN_LEADER_EPOCH, and one below it returns
+    FENCED_LEADER_EPOCH. The leader's epoch and -1 succeed.
+    """
     topic = topic_with(kafka, b"a")
     answer = row(kafka, topic, LATEST, current_leader_epoch=epoch)
     assert (answer.error_code, answer.offset) == (code, -1 if code else 1)
@@ -302,7 +304,7 @@ def test_current_leader_epoch(kafka: Kafka, epoch: int, code: int) -> None:
 
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION, offset -1 and timestamp -1."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION with offset -1 and timestamp -1."""
     answer = row(kafka, nowhere(kafka), LATEST)
     assert answer.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert (answer.timestamp, answer.offset, answer.leader_epoch) == (-1, -1, -1)
@@ -311,7 +313,7 @@ def test_unknown_topic(kafka: Kafka) -> None:
 @pytest.mark.parametrize("partition", [1, -1])
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest")
 def test_unknown_partition(kafka: Kafka, partition: int) -> None:
-    """A partition that the topic does not have fails alone."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION without affecting the other partitions."""
     topic = kafka.topic()
     answer = kafka.ask(offsets_of((topic, 0, LATEST), (topic, partition, LATEST)))
     assert part(answer, topic, 0).error_code == 0
@@ -320,7 +322,7 @@ def test_unknown_partition(kafka: Kafka, partition: int) -> None:
 
 @named(versions="1+", why="ListOffsetsRequest.duplicatePartitions")
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition named twice answers INVALID_REQUEST, and only it."""
+    """A duplicate partition returns INVALID_REQUEST without affecting the other partitions."""
     topic = kafka.topic(2)
     answer = kafka.ask(offsets_of((topic, 0, LATEST), (topic, 1, LATEST), (topic, 0, EARLIEST)))
     twice = [row for _, index, row in parts(answer) if index == 0]
@@ -330,7 +332,7 @@ def test_a_partition_named_twice(kafka: Kafka) -> None:
 
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest", also=WRITES)
 def test_several_topics(kafka: Kafka) -> None:
-    """Topics and partitions are answered each once, each for itself."""
+    """Each topic and partition in the request gets its own result."""
     first, missing, second = kafka.topic(2), nowhere(kafka), kafka.topic()
     kafka.produce(first, b"a", partition=1)
     kafka.produce(second, b"a", b"b")
@@ -344,13 +346,13 @@ def test_several_topics(kafka: Kafka) -> None:
 
 @named(versions="1+", why="KafkaApis.handleListOffsetRequest")
 def test_no_topics(kafka: Kafka) -> None:
-    """A request for nothing answers nothing."""
+    """A request with no topics gets a response with no topics."""
     assert not kafka.ask(offsets_of()).topics
 
 
 @pytest.mark.parametrize("replica_id", [-2, 4711])
 @named(versions="1+", why="ReplicaManager.fetchOffset; ListOffsetsRequest.DEBUGGING_REPLICA_ID", also=WRITES)
 def test_replica_id(kafka: Kafka, replica_id: int) -> None:
-    """A debugging client (-2), and one that says to be some broker, are answered like a consumer by the leader."""
+    """The leader also returns the latest offset for the debugging replica ID (-2) and for an unknown broker ID."""
     topic = topic_with(kafka, b"a")
     assert found(kafka, topic, LATEST, replica_id=replica_id) == (-1, 1)

@@ -1,4 +1,4 @@
-"""The shortest way through a broker: records in, records out."""
+"""Basic Produce and Fetch round trips."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from wire.messages.produce import ProduceRequest
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KIP-98; ReplicaManager.appendToLocalLog")
 def test_offsets_count_on(kafka: Kafka) -> None:
-    """The first batch gets base offset 0, the next one the offset behind the last record."""
+    """The first batch gets base offset 0, and the next batch gets the offset after the last record."""
     topic = kafka.topic()
     first = kafka.produce(topic, b"a", b"b", b"c")
     second = kafka.produce(topic, b"d")
@@ -25,7 +25,7 @@ def test_offsets_count_on(kafka: Kafka) -> None:
     also=(FetchRequest,),
 )
 def test_acks_0_is_not_answered(kafka: Kafka, version: int) -> None:
-    """With acks=0 nothing is answered, the records are stored, and the connection goes on."""
+    """With acks=0, the broker appends the records, sends no response and keeps the connection open."""
     topic = kafka.topic()
     request = produce_request(topic, batch(b"silent"), acks=0)
     connection = kafka.connection(about=request)
@@ -39,13 +39,13 @@ def test_acks_0_is_not_answered(kafka: Kafka, version: int) -> None:
     ProduceRequest,
     versions="latest",
     feature="produce",
-    why="UnifiedLog.append: offsets are given under the log's lock",
+    why="UnifiedLog.append assigns offsets under the log's lock",
     also=(FetchRequest,),
 )
 def test_several_producers_at_once(kafka: Kafka) -> None:
-    """Each of several producers that write at once is told the offset where its own records stand."""
+    """Concurrent producers each get the base offset at which their own batch is stored."""
     topic = kafka.topic()
-    count = 1_200  # records in each batch: so many take a while
+    count = 1_200  # records per batch, enough for the requests to overlap
     requests = [
         produce_request(topic, batch(*[b"%d-%d" % (n, i) for i in range(count)], codec=Codec.GZIP))
         for n in range(8)
@@ -61,7 +61,7 @@ def test_several_producers_at_once(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="fetch", why="ReplicaManager.readFromLog", also=(ProduceRequest,))
 def test_whole_batches_are_read(kafka: Kafka) -> None:
-    """A fetch in the middle of a batch gives the whole batch, and the high watermark."""
+    """A fetch at an offset inside a batch returns the entire batch and the high watermark."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     answer = kafka.fetch(topic, 1)

@@ -1,4 +1,4 @@
-"""What Produce answers: codes, offsets and the order of checks, apart from what is in the batch."""
+"""Produce responses: acks, error codes, offsets and the order of validation. See test_batches.py for batch contents."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TOPIC_IDS_FROM = 13
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_the_whole_row(kafka: Kafka, version: int) -> None:
-    """A batch that was stored: no error, no record errors, no message, no append time, log start offset 0, no leader."""
+    """A successful Produce returns the base offset and log start offset, and no errors, log append time or leader hint."""
     topic = kafka.topic()
     row = kafka.produce(topic, b"a")
     assert (row.index, row.error_code, row.base_offset, row.log_append_time_ms) == (0, 0, 0, -1)
@@ -30,7 +30,7 @@ def test_the_whole_row(kafka: Kafka, version: int) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="ReplicaManager.appendRecords")
 def test_acks_1(kafka: Kafka) -> None:
-    """acks=1 answers with the offset of the record, which is there at once."""
+    """With acks=1, Produce returns the record's offset, and the record can be fetched."""
     topic = kafka.topic()
     assert kafka.produce(topic, b"a", acks=1).base_offset == 0
     row = kafka.produce(topic, b"b", acks=1)
@@ -41,7 +41,7 @@ def test_acks_1(kafka: Kafka) -> None:
 @pytest.mark.parametrize("acks", [2, -2, 32767])
 @case(ProduceRequest, versions="3+", feature="produce", why="ReplicaManager.isValidRequiredAcks")
 def test_other_acks(kafka: Kafka, acks: int) -> None:
-    """acks other than -1, 0 and 1 answer INVALID_REQUIRED_ACKS with base offset -1, and nothing is stored."""
+    """An acks value other than -1, 0 or 1 returns INVALID_REQUIRED_ACKS with base offset -1, and nothing is appended."""
     topic = kafka.topic()
     row = kafka.produce(topic, b"a", acks=acks)
     assert (row.error_code, row.base_offset) == (ErrorCode.INVALID_REQUIRED_ACKS, -1)
@@ -50,7 +50,7 @@ def test_other_acks(kafka: Kafka, acks: int) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="ReplicaManager.appendRecords")
 def test_other_acks_refuse_every_partition(kafka: Kafka) -> None:
-    """INVALID_REQUIRED_ACKS is told for each partition."""
+    """An invalid acks value returns INVALID_REQUIRED_ACKS for every partition in the request."""
     topic = kafka.topic(2)
     answer = kafka.ask(produce_to((topic, 0, batch(b"a")), (topic, 1, batch(b"b")), acks=5))
     assert [row.error_code for *_, row in parts(answer)] == [ErrorCode.INVALID_REQUIRED_ACKS] * 2
@@ -58,7 +58,7 @@ def test_other_acks_refuse_every_partition(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_unknown_topic_with_other_acks(kafka: Kafka, version: int) -> None:
-    """Whether the topic exists is looked at before acks."""
+    """UNKNOWN_TOPIC_OR_PARTITION (from v13, UNKNOWN_TOPIC_ID) takes precedence over INVALID_REQUIRED_ACKS."""
     row = kafka.produce(nowhere(kafka), b"a", acks=5)
     assert row.error_code == (
         ErrorCode.UNKNOWN_TOPIC_ID if version >= TOPIC_IDS_FROM else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -67,14 +67,14 @@ def test_unknown_topic_with_other_acks(kafka: Kafka, version: int) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="ProduceRequest.validateRecords")
 def test_bad_batch_with_other_acks(kafka: Kafka) -> None:
-    """That there is no batch is seen before acks are."""
+    """INVALID_RECORD for an empty records field takes precedence over INVALID_REQUIRED_ACKS."""
     row = kafka.produce(kafka.topic(), records=b"", acks=5)
     assert row.error_code == ErrorCode.INVALID_RECORD
 
 
 @case(ProduceRequest, versions="3+", feature="produce", why="LogValidator; ReplicaManager.appendRecords")
 def test_bad_checksum_with_other_acks(kafka: Kafka) -> None:
-    """What is in a batch is only looked at when acks are right."""
+    """INVALID_REQUIRED_ACKS takes precedence over CORRUPT_MESSAGE."""
     data = bytearray(batch(b"a"))
     data[-1] ^= 1
     row = kafka.produce(kafka.topic(), records=bytes(data), acks=5)
@@ -83,7 +83,7 @@ def test_bad_checksum_with_other_acks(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3-12", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_unknown_topic(kafka: Kafka) -> None:
-    """A topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION, base offset -1 and its name."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION with its name and base offset -1."""
     topic = nowhere(kafka)
     answer = kafka.ask(produce_to((topic, 0, batch(b"a"))))
     ((name, _, row),) = parts(answer)
@@ -94,7 +94,7 @@ def test_unknown_topic(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="13+", feature="topic ids", why="KIP-516; KafkaApis.handleProduceRequest")
 def test_unknown_topic_id(kafka: Kafka) -> None:
-    """An id that no topic has answers UNKNOWN_TOPIC_ID, with the id and all the partitions that were asked for."""
+    """An unknown topic ID returns UNKNOWN_TOPIC_ID for each requested partition, and the response echoes the ID."""
     topic = nowhere(kafka)
     answer = kafka.ask(produce_to((topic, 0, batch(b"a")), (topic, 1, batch(b"b"))))
     assert [topic_id for topic_id, *_ in parts(answer)] == [topic.id] * 2
@@ -106,7 +106,7 @@ def test_unknown_topic_id(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="13+", feature="topic ids", why="KIP-516; KafkaApis.handleProduceRequest")
 def test_zero_topic_id(kafka: Kafka) -> None:
-    """The id of sixteen zero bytes is no topic's: UNKNOWN_TOPIC_ID."""
+    """The all-zero topic ID returns UNKNOWN_TOPIC_ID."""
     topic = kafka.topic()._replace(id=bytes(16))
     row = kafka.produce(topic, b"a")
     assert row.error_code == ErrorCode.UNKNOWN_TOPIC_ID
@@ -116,11 +116,11 @@ def test_zero_topic_id(kafka: Kafka) -> None:
     ProduceRequest,
     versions="3-12",
     feature="produce",
-    why="KIP-204; KafkaApis.handleProduceRequest",
+    why="KAFKA-5291; KafkaApis.handleProduceRequest",
     also=(MetadataRequest,),
 )
 def test_produce_creates_no_topic(kafka: Kafka) -> None:
-    """A Produce to a topic that does not exist does not create it."""
+    """Produce does not auto-create an unknown topic."""
     topic = nowhere(kafka)
     kafka.produce(topic, b"a")
     wanted = MetadataRequest(topics=[MetadataRequestTopic(name=topic.name)], allow_auto_topic_creation=False)
@@ -131,7 +131,7 @@ def test_produce_creates_no_topic(kafka: Kafka) -> None:
 @pytest.mark.parametrize("partition", [1, -1, 2**31 - 1])
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_unknown_partition(kafka: Kafka, partition: int) -> None:
-    """A partition that the topic does not have answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION."""
     row = kafka.produce(kafka.topic(), b"a", partition=partition)
     assert (row.index, row.error_code) == (partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     assert row.base_offset == -1
@@ -139,7 +139,7 @@ def test_unknown_partition(kafka: Kafka, partition: int) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_each_partition_has_its_own_answer(kafka: Kafka) -> None:
-    """One partition's failure does not touch the others of its topic."""
+    """An error for one partition does not affect the other partitions of the topic."""
     topic = kafka.topic(2)
     answer = kafka.ask(
         produce_to((topic, 0, batch(b"a")), (topic, 7, batch(b"b")), (topic, 1, batch(b"c", b"d")))
@@ -152,7 +152,7 @@ def test_each_partition_has_its_own_answer(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_topics_have_their_own_answers(kafka: Kafka) -> None:
-    """Topics that exist are written to beside one that does not, and each is answered once."""
+    """An unknown topic does not affect the other topics in the request, and each topic gets one entry."""
     first, missing, second = kafka.topic(), nowhere(kafka), kafka.topic()
     answer = kafka.ask(
         produce_to((first, 0, batch(b"a")), (missing, 0, batch(b"b")), (second, 0, batch(b"c")))
@@ -165,7 +165,7 @@ def test_topics_have_their_own_answers(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="LogValidator; ReplicaManager.appendToLocalLog")
 def test_a_bad_batch_beside_a_good_one(kafka: Kafka) -> None:
-    """A batch with a wrong checksum fails alone: the partition beside it is written."""
+    """A CRC mismatch returns CORRUPT_MESSAGE for that partition only, and the other partitions are appended."""
     topic = kafka.topic(2)
     bad = bytearray(batch(b"bad"))
     bad[-1] ^= 1
@@ -176,13 +176,13 @@ def test_a_bad_batch_beside_a_good_one(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_no_topics(kafka: Kafka) -> None:
-    """A request without topics is answered with none."""
+    """A request with no topics gets a response with no topics."""
     assert not kafka.ask(produce_to()).responses
 
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_no_partitions(kafka: Kafka) -> None:
-    """A topic without partitions brings no rows."""
+    """A topic with no partitions in the request gets no partition entries in the response."""
     topic = kafka.topic()
     row = TopicProduceData(name=topic.name, topic_id=topic.id, partition_data=[])
     answer = kafka.ask(ProduceRequest(acks=-1, timeout_ms=1000, topic_data=[row]))
@@ -197,7 +197,7 @@ def test_no_partitions(kafka: Kafka) -> None:
     also=(MetadataRequest,),
 )
 def test_acks_0_to_an_unknown_partition(kafka: Kafka, version: int) -> None:
-    """With acks=0 a failure is told by closing the connection, so that the client fetches metadata anew."""
+    """With acks=0, an unknown partition makes the broker close the connection, so that the client refreshes its metadata."""
     topic = kafka.topic()
     request = produce_request(topic, batch(b"a"), 9, acks=0)
     connection = kafka.connection(about=produce_request(topic, batch(b"a")))
@@ -207,7 +207,7 @@ def test_acks_0_to_an_unknown_partition(kafka: Kafka, version: int) -> None:
 
 @case(ProduceRequest, versions="3+", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_acks_0_with_a_bad_batch(kafka: Kafka, version: int) -> None:
-    """With acks=0 a batch with a wrong checksum closes the connection."""
+    """With acks=0, a CRC mismatch makes the broker close the connection."""
     topic = kafka.topic()
     data = bytearray(batch(b"a"))
     data[-1] ^= 1
@@ -221,10 +221,10 @@ def test_acks_0_with_a_bad_batch(kafka: Kafka, version: int) -> None:
     ProduceRequest,
     versions="3+",
     feature="produce",
-    why="SocketServer, one request of a connection at a time",
+    why="SocketServer processes one request per connection at a time",
 )
 def test_acks_0_keeps_the_order(kafka: Kafka, version: int) -> None:
-    """Several requests with acks=0, and one with acks=1 behind them, are appended in the order of sending."""
+    """Requests with acks=0 and a later one with acks=1 on the same connection are appended in the order sent."""
     topic = kafka.topic()
     connection = kafka.connection(about=produce_request(topic, None))
     for number in range(5):
@@ -238,10 +238,10 @@ def test_acks_0_keeps_the_order(kafka: Kafka, version: int) -> None:
     ProduceRequest,
     versions="3+",
     feature="produce",
-    why="SocketServer, one request of a connection at a time",
+    why="SocketServer processes one request per connection at a time",
 )
 def test_pipelined_requests(kafka: Kafka, version: int) -> None:
-    """Requests sent without waiting are answered in their order, with consecutive offsets."""
+    """Pipelined Produce requests get their responses in order, with consecutive offsets."""
     topic = kafka.topic()
     connection = kafka.connection(about=produce_request(topic, None))
     for number in range(5):
@@ -257,7 +257,7 @@ def test_pipelined_requests(kafka: Kafka, version: int) -> None:
     also=(DeleteRecordsRequest,),
 )
 def test_log_start_offset(kafka: Kafka) -> None:
-    """The answer tells where the log starts, also after records were deleted."""
+    """From v5, the response has the current log start offset, including after DeleteRecords."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     kafka.ask(deletion_of((topic, 0, 2)))
@@ -273,14 +273,14 @@ def test_log_start_offset(kafka: Kafka) -> None:
     also=(CreateTopicsRequest,),
 )
 def test_min_insync_replicas_above_the_number_of_replicas(kafka: Kafka) -> None:
-    """min.insync.replicas counts for no more than there are replicas: acks=all to a single one is served."""
+    """min.insync.replicas is capped at the replication factor, so acks=all succeeds on a partition with one replica."""
     row = kafka.produce(kafka.topic(min_insync_replicas=2), b"a")
     assert (row.error_code, row.base_offset) == (0, 0)
 
 
 @case(ProduceRequest, versions="3-12", feature="produce", why="KafkaApis.handleProduceRequest")
 def test_a_topic_named_twice(kafka: Kafka) -> None:
-    """A topic that stands twice in a request, with different partitions, is written to in both."""
+    """If a topic appears twice in a request with different partitions, both partitions are appended."""
     topic = kafka.topic(2)
     rows = [
         TopicProduceData(
@@ -301,7 +301,7 @@ def test_a_topic_named_twice(kafka: Kafka) -> None:
     why="ReplicaManager.appendToLocalLog; Topic.isInternal",
 )
 def test_the_offsets_topic(kafka: Kafka) -> None:
-    """Clients do not write to the topic of the committed offsets: INVALID_TOPIC_EXCEPTION."""
+    """Producing to __consumer_offsets returns INVALID_TOPIC_EXCEPTION."""
     kafka.group()
     refuses_clients(kafka, "__consumer_offsets")
 
@@ -314,7 +314,7 @@ def test_the_offsets_topic(kafka: Kafka) -> None:
     also=(AddPartitionsToTxnRequest,),
 )
 def test_the_transactions_topic(kafka: Kafka) -> None:
-    """Clients do not write to the topic of the transactions: INVALID_TOPIC_EXCEPTION."""
+    """Producing to __transaction_state returns INVALID_TOPIC_EXCEPTION."""
     kafka.transactional_id()
     refuses_clients(kafka, "__transaction_state")
 

@@ -1,4 +1,4 @@
-"""Retention: old and superfluous segments go, and the log starts later (cleanup.policy=delete)."""
+"""Retention by size and by time (cleanup.policy=delete)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DAY = 86_400_000
 
 
 def full_of_segments(kafka: Kafka, count: int, **configs: object) -> Topic:
-    """A topic with a batch of 600 KB in each of its segments of 1 MiB."""
+    """Create a topic with `count` segments, each holding one batch of 600 kB."""
     topic = kafka.topic(segment_bytes=MEBIBYTE, **configs)
     for _ in range(count):
         assert kafka.produce(topic, b"x" * 600_000).error_code == 0
@@ -29,7 +29,7 @@ def full_of_segments(kafka: Kafka, count: int, **configs: object) -> Topic:
 
 @case(ListOffsetsRequest, versions="latest", feature=FEATURE, why=WHY, also=(ProduceRequest,), needs=NEEDS)
 def test_by_bytes(kafka: Kafka) -> None:
-    """Of 5 segments of 600 KB retention.bytes=1300000 leaves 3: a segment goes only if the rest is still enough."""
+    """The oldest segment is deleted only if the remaining segments still hold at least retention.bytes."""
     topic = full_of_segments(kafka, 5, retention_bytes=1_300_000)
     eventually(lambda: kafka.offset(topic, EARLIEST) == 2)
     assert kafka.offset(topic, LATEST) == 5
@@ -37,7 +37,7 @@ def test_by_bytes(kafka: Kafka) -> None:
 
 @case(ListOffsetsRequest, versions="latest", feature=FEATURE, why=WHY, also=(ProduceRequest,), needs=NEEDS)
 def test_no_bytes_at_all(kafka: Kafka) -> None:
-    """retention.bytes=0 leaves nothing: even what was written last goes, and offsets go on."""
+    """With retention.bytes=0, even the active segment is deleted, and new records continue at the next offset."""
     topic = full_of_segments(kafka, 2, retention_bytes=0)
     eventually(lambda: kafka.offset(topic, EARLIEST) == 2)
     assert kafka.produce(topic, b"next").base_offset == 2
@@ -45,7 +45,7 @@ def test_no_bytes_at_all(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="latest", feature=FEATURE, why=WHY, also=(ProduceRequest,), needs=NEEDS)
 def test_what_went_is_out_of_range(kafka: Kafka) -> None:
-    """What retention took is out of range; a fetch at the start gives the rest, and tells the log start."""
+    """After retention, a fetch at a deleted offset returns OFFSET_OUT_OF_RANGE, and one at the log start offset succeeds."""
     topic = full_of_segments(kafka, 3, retention_bytes=600_000)
     eventually(lambda: kafka.offset(topic, EARLIEST) == 2)
     assert kafka.fetch(topic, 1).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
@@ -55,7 +55,9 @@ def test_what_went_is_out_of_range(kafka: Kafka) -> None:
 
 @case(ListOffsetsRequest, versions="latest", feature=FEATURE, why=WHY, also=(ProduceRequest,), needs=NEEDS)
 def test_by_time(kafka: Kafka) -> None:
-    """Records older than retention.ms go, even the last ones; offsets go on."""
+    """Records older than retention.ms are deleted even from the active segment, and new records continue at the next
+    offset.
+    """
     topic = kafka.topic(retention_ms=DAY)
     kafka.produce(topic, b"old", b"old too", timestamp_ms=now_ms() - 2 * DAY)
     eventually(lambda: kafka.offset(topic, EARLIEST) == 2)
@@ -67,18 +69,18 @@ def test_by_time(kafka: Kafka) -> None:
     ListOffsetsRequest,
     versions="latest",
     feature=FEATURE,
-    why="UnifiedLog.deleteRetentionMsBreachedSegments: the largest timestamp of a segment",
+    why="UnifiedLog.deleteRetentionMsBreachedSegments uses a segment's largest timestamp",
     also=(ProduceRequest,),
     needs=NEEDS,
 )
 def test_a_young_record_keeps_its_segment(kafka: Kafka) -> None:
-    """An old record stays as long as a young one stands in its segment; a topic of old ones beside it is emptied."""
+    """A segment is not deleted while it contains a record that is newer than retention.ms."""
     mixed, old = kafka.topic(retention_ms=DAY), kafka.topic(retention_ms=DAY)
     for topic in (mixed, old):
         kafka.produce(topic, b"old", timestamp_ms=now_ms() - 2 * DAY)
     kafka.produce(mixed, b"young")
     eventually(lambda: kafka.offset(old, EARLIEST) == 1)
-    assert kafka.offset(mixed, EARLIEST) in (0, 1)  # 1: the check came between the two
+    assert kafka.offset(mixed, EARLIEST) in (0, 1)  # 1 if retention ran between the two appends
     assert kafka.records(mixed, 1)[0].value == b"young"
 
 
@@ -91,7 +93,7 @@ def test_a_young_record_keeps_its_segment(kafka: Kafka) -> None:
     needs=NEEDS,
 )
 def test_for_ever(kafka: Kafka) -> None:
-    """With retention.ms=-1 old records stay, while a topic beside it is emptied."""
+    """With retention.ms=-1, old records are not deleted."""
     kept, old = kafka.topic(retention_ms=-1), kafka.topic(retention_ms=DAY)
     for topic in (kept, old):
         kafka.produce(topic, b"old", timestamp_ms=1_000)
@@ -103,12 +105,12 @@ def test_for_ever(kafka: Kafka) -> None:
     ListOffsetsRequest,
     versions="latest",
     feature=FEATURE,
-    why="LogManager.cleanupLogs: only cleanup.policy=delete",
+    why="LogManager.cleanupLogs applies only if cleanup.policy includes delete",
     also=(ProduceRequest,),
     needs=NEEDS,
 )
 def test_compacted_topics_keep_old_records(kafka: Kafka) -> None:
-    """retention.ms does not touch a topic that is compacted and nothing else."""
+    """retention.ms applies to a topic with cleanup.policy=compact,delete, but not to one with cleanup.policy=compact."""
     record = Record(0, now_ms() - 2 * DAY, b"key", b"old")
     compacted = kafka.topic(cleanup_policy="compact", retention_ms=DAY)
     both = kafka.topic(cleanup_policy="compact,delete", retention_ms=DAY)

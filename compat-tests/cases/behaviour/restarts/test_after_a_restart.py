@@ -1,4 +1,4 @@
-"""What a broker still knows after it was stopped and started again. Only for a broker that the suite runs itself."""
+"""State that must survive a broker restart. These cases run only if the suite starts the broker itself."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ALSO = (OffsetFetchRequest,)
 
 
 def restart(kafka: Kafka, broker: BrokerProcess, group: str) -> None:
-    """Stops and starts it, and waits until the group is loaded."""
+    """Restart the broker and wait until the coordinator has loaded the group."""
     broker.restart()
     kafka.reconnect()
     kafka.wait_coordinator(group)
@@ -41,7 +41,7 @@ def restart(kafka: Kafka, broker: BrokerProcess, group: str) -> None:
     also=(InitProducerIdRequest,),
 )
 def test_a_batch_of_many_again(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A batch of several records sent again after a restart is recognised: its first offset, and not stored again."""
+    """After a restart, a duplicate of a multi-record batch returns its original base offset and is not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     assert producer.send(topic, b"c", b"d", b"e").base_offset == 2
@@ -56,7 +56,7 @@ def test_a_batch_of_many_again(kafka: Kafka, own_broker: BrokerProcess) -> None:
     InitProducerIdRequest, versions="latest", feature=FEATURE, why="KIP-98; KIP-730; ProducerIdControlManager"
 )
 def test_producer_ids_go_on(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """No producer gets an id that was given before the restart: its first batch would pass for a repetition, and be lost."""
+    """Producer IDs are not reused after a restart. A reused ID could make a new producer's batch look like a duplicate."""
     before = {idempotent(kafka).id for _ in range(3)}
     own_broker.restart()
     kafka.reconnect()
@@ -71,7 +71,7 @@ def test_producer_ids_go_on(kafka: Kafka, own_broker: BrokerProcess) -> None:
     also=(InitProducerIdRequest, EndTxnRequest, FetchRequest),
 )
 def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """What was aborted before a restart stays aborted, and a transaction that was open is committed whole."""
+    """After a restart, an aborted transaction stays aborted, and an open transaction can continue and commit atomically."""
     topic, other, failed, lasting = kafka.topic(), kafka.topic(), transactional(kafka), transactional(kafka)
     failed.write(topic, b"aborted")
     failed.abort()
@@ -94,7 +94,7 @@ def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     also=(ProduceRequest, ListOffsetsRequest),
 )
 def test_deleted_records(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """Records that were deleted are not back after a restart, and the others stand where they stood."""
+    """The log start offset that DeleteRecords set survives a restart, and so does the log end offset."""
     topic = topic_with(kafka, b"a", b"b", b"c")
     assert part(kafka.ask(deletion_of((topic, 0, 1))), topic).error_code == 0
     own_broker.restart()
@@ -112,7 +112,7 @@ def test_deleted_records(kafka: Kafka, own_broker: BrokerProcess) -> None:
     also=(OffsetCommitRequest, *ALSO),
 )
 def test_a_deleted_group(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A group that was deleted is not back after a restart, nor are its offsets."""
+    """The offsets of a deleted group do not reappear after a restart."""
     topic, group = kafka.topic(), kafka.group()
     assert commit(kafka, group, topic, 7) == 0
     (deleted,) = kafka.ask(DeleteGroupsRequest(groups_names=[group])).results
@@ -129,7 +129,7 @@ def test_a_deleted_group(kafka: Kafka, own_broker: BrokerProcess) -> None:
     also=(OffsetCommitRequest,),
 )
 def test_committed_offsets(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A committed offset comes back with its metadata and its leader epoch."""
+    """A committed offset survives a restart with its metadata and leader epoch."""
     topic, group = kafka.topic(), kafka.group()
     assert commit(kafka, group, topic, 7, committed_metadata="note", committed_leader_epoch=0) == 0
     restart(kafka, own_broker, group)
@@ -139,7 +139,7 @@ def test_committed_offsets(kafka: Kafka, own_broker: BrokerProcess) -> None:
 
 @case(HeartbeatRequest, versions="latest", feature=FEATURE, why="KAFKA-10284", also=(JoinGroupRequest, *ALSO))
 def test_a_static_member_that_came_back(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A static member that took its place again under a new id is still the member after a restart."""
+    """The new member ID that a static member got by rejoining is still valid after a broker restart."""
     group = kafka.group()
     (first,) = stable(kafka, 1, group, instance=kafka.name("instance"))
     again = Member(kafka, group, instance=first.instance)
@@ -157,7 +157,7 @@ def test_a_static_member_that_came_back(kafka: Kafka, own_broker: BrokerProcess)
     also=(JoinGroupRequest,),
 )
 def test_members_stay(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A group is Stable in the same generation after a restart, and its members go on with their heartbeats."""
+    """After a restart, the members of a Stable group can continue to send heartbeats with the same generation."""
     members = stable(kafka, 1, kafka.group())
     synced(add(members, Member(kafka, members[0].group)))
     restart(kafka, own_broker, members[0].group)
@@ -174,8 +174,9 @@ def test_members_stay(kafka: Kafka, own_broker: BrokerProcess) -> None:
     line="4.x",
 )
 def test_a_new_leader_epoch(kafka: Kafka, own_broker: BrokerProcess) -> None:
-    """A partition is led in a new epoch when its broker was killed and is back. A Fetch in the old one answers
-    FENCED_LEADER_EPOCH, and from v16 on says who leads it, in which epoch and where."""
+    """After the broker is killed and restarted, the leader epoch is higher. A Fetch with the old epoch returns
+    FENCED_LEADER_EPOCH, from v16 with the current leader's ID, epoch and endpoint.
+    """
     topic = kafka.topic()
     old = epoch_of(kafka, topic)
     own_broker.kill9()
@@ -185,7 +186,7 @@ def test_a_new_leader_epoch(kafka: Kafka, own_broker: BrokerProcess) -> None:
     new = epoch_of(kafka, topic)
     assert new > old
     ((leader, address),) = kafka.nodes.items()
-    first = max(9, kafka.subject.announced[FetchRequest.key or 0][0])  # the epoch of the leader came with v9
+    first = max(9, kafka.subject.announced[FetchRequest.key or 0][0])  # current_leader_epoch was added in v9
     for version in range(first, kafka.version(FetchRequest) + 1):
         answer = kafka.ask(fetch_request(topic, 0, current_leader_epoch=old), version)
         (row,) = answer.responses[0].partitions
@@ -197,7 +198,7 @@ def test_a_new_leader_epoch(kafka: Kafka, own_broker: BrokerProcess) -> None:
 
 
 def epoch_of(kafka: Kafka, topic: Topic) -> int:
-    """The leader epoch of its first partition."""
+    """Return the leader epoch of the topic's first partition."""
     wanted = [MetadataRequestTopic(name=topic.name)]
     (row,) = kafka.ask(MetadataRequest(topics=wanted)).topics
     return int(row.partitions[0].leader_epoch)

@@ -1,4 +1,4 @@
-"""DescribeAcls, CreateAcls, DeleteAcls: filters, patterns, refusals. Every ACL is of a fresh principal or resource."""
+"""DescribeAcls, CreateAcls and DeleteAcls. Every ACL uses a unique principal or resource name."""
 
 from __future__ import annotations
 
@@ -48,7 +48,9 @@ deleting = partial(case, DeleteAclsRequest, feature=FEATURE, needs=NEEDS)
 
 
 class Family:
-    """Three ACLs of one principal: read a topic, write to all topics with that prefix, read a topic with a longer name."""
+    """Three ACLs of one principal: allow READ on a topic, allow WRITE on its name as a prefix, deny READ on a longer
+    name.
+    """
 
     def __init__(self, kafka: Kafka) -> None:
         self.kafka = kafka
@@ -91,34 +93,34 @@ def delete(kafka: Kafka, **given: Any) -> Any:
 
 @describing(versions="1+", why=WHY, also=APIS)
 def test_all_of_a_principal(family: Family) -> None:
-    """A filter with null and ANY for all but the principal finds what it has."""
+    """A filter that specifies only a principal returns all ACLs of that principal."""
     assert family.find() == {family.literal, family.prefixed, family.longer}
 
 
 @describing(versions="1+", why=FILTERS, also=APIS)
 def test_literal_filter(family: Family) -> None:
-    """A literal filter finds literal ACLs of just that name."""
+    """A LITERAL filter returns only literal ACLs with exactly that resource name."""
     found = family.find(resource_name_filter=family.name, pattern_type_filter=LITERAL)
     assert found == {family.literal}
 
 
 @describing(versions="1+", why=FILTERS, also=APIS)
 def test_prefixed_filter(family: Family) -> None:
-    """A prefixed filter finds prefixed ACLs of just that name, not those of which it is a part."""
+    """A PREFIXED filter returns only prefixed ACLs with exactly that resource name, not those with a longer one."""
     assert family.find(resource_name_filter=family.name, pattern_type_filter=PREFIXED) == {family.prefixed}
     assert family.find(resource_name_filter=family.name[:-1], pattern_type_filter=PREFIXED) == set()
 
 
 @describing(versions="1+", why=FILTERS, also=APIS)
 def test_any_filter(family: Family) -> None:
-    """A filter for any pattern finds ACLs of just that name, literal and prefixed."""
+    """A filter with pattern type ANY returns both literal and prefixed ACLs with exactly that resource name."""
     found = family.find(resource_name_filter=family.name, pattern_type_filter=ANY)
     assert found == {family.literal, family.prefixed}
 
 
 @describing(versions="1+", why=FILTERS, also=APIS)
 def test_match_filter(family: Family) -> None:
-    """A MATCH filter finds all that bears on a resource: literal ACLs of that name, and prefixes of it."""
+    """A MATCH filter returns all ACLs that apply to the resource: literal ACLs for its name and matching prefixed ACLs."""
     found = family.find(resource_name_filter=family.name + "x", pattern_type_filter=MATCH)
     assert found == {family.prefixed, family.longer}
 
@@ -141,7 +143,7 @@ def test_match_filter(family: Family) -> None:
 )
 @describing(versions="1+", why="KIP-140; AccessControlEntryFilter", also=APIS)
 def test_parts_of_a_filter(family: Family, given: dict[str, Any], expected: list[str]) -> None:
-    """Each part of a filter matches exactly: '*' is a host like another, and WRITE does not stand for DESCRIBE."""
+    """Each filter field is compared exactly: host '*' is not a wildcard, and a WRITE ACL does not match DESCRIBE."""
     assert family.find(**given) == {getattr(family, name) for name in expected}
 
 
@@ -150,7 +152,7 @@ def test_parts_of_a_filter(family: Family, given: dict[str, Any], expected: list
 )
 @describing(versions="latest", why=WHY, also=APIS)
 def test_unheard_of(family: Family, given: dict[str, int]) -> None:
-    """A number that no enumeration has finds nothing."""
+    """A filter with an undefined operation, pattern type or resource type matches no ACLs."""
     assert family.find(**given) == set()
 
 
@@ -161,7 +163,7 @@ def test_unheard_of(family: Family, given: dict[str, int]) -> None:
 )
 @describing(versions="latest", why="DescribeAclsRequest.normalizeAndValidate")
 def test_unknown(kafka: Kafka, given: dict[str, int]) -> None:
-    """0, which is UNKNOWN, ends the connection."""
+    """The broker closes the connection if a filter field has the value 0 (UNKNOWN)."""
     connection = kafka.connection()
     with pytest.raises(Closed):
         connection.ask(acl_filter(DescribeAclsRequest, **given))
@@ -172,7 +174,7 @@ def test_unknown(kafka: Kafka, given: dict[str, int]) -> None:
 
 @creating(versions="1+", why=WHY, also=APIS)
 def test_create_twice(kafka: Kafka) -> None:
-    """Creating an ACL that is there is no error, and it is there once."""
+    """Creating an existing ACL succeeds and does not duplicate it."""
     principal, topic = f"User:{kafka.name('user')}", kafka.name("topic")
     row = acl(principal, READ, TOPICS, topic)
     assert create(kafka, row, row) == [0, 0]
@@ -196,7 +198,7 @@ def test_create_twice(kafka: Kafka) -> None:
 )
 @creating(versions="latest", why=WHY, also=APIS)
 def test_kinds(kafka: Kafka, kind: int, name: str) -> None:
-    """There are ACLs of groups, transactional ids, tokens, users and topics; the name is not judged."""
+    """ACLs can be created for groups, transactional IDs, tokens, users and topics. The resource name is not validated."""
     principal = f"User:{kafka.name('user')}"
     with with_acls(kafka, acl(principal, DESCRIBE, kind, f"{kafka.name('x')}{name}")):
         ((found, *_),) = found_acls(kafka, principal_filter=principal)
@@ -206,7 +208,7 @@ def test_kinds(kafka: Kafka, kind: int, name: str) -> None:
 @pytest.mark.parametrize("principal", ["User:a b", "Group:x", "User:CN=a,O=b", "User:*", "Robot:"], ids=str)
 @creating(versions="latest", why="SecurityUtils.parseKafkaPrincipal", also=APIS)
 def test_principals(kafka: Kafka, principal: str) -> None:
-    """Any type and name make a principal, with a colon between."""
+    """The broker accepts any principal of the form type:name."""
     topic = kafka.name("topic")
     assert create(kafka, acl(principal, READ, TOPICS, topic)) == [0]
     found = eventually(lambda: found_acls(kafka, resource_name_filter=topic))
@@ -221,7 +223,7 @@ def test_principals(kafka: Kafka, principal: str) -> None:
 )
 @creating(versions="1+", why="AclApis.handleCreateAcls")
 def test_invalid_resource(kafka: Kafka, kind: int, name: str, pattern: int) -> None:
-    """An empty name, and a cluster that is not called kafka-cluster, answer INVALID_REQUEST."""
+    """An empty resource name, or a cluster resource that is not named kafka-cluster, returns INVALID_REQUEST."""
     row = acl(f"User:{kafka.name('user')}", READ, kind, name, pattern=pattern)
     assert create(kafka, row) == [ErrorCode.INVALID_REQUEST]
 
@@ -229,13 +231,13 @@ def test_invalid_resource(kafka: Kafka, kind: int, name: str, pattern: int) -> N
 @pytest.mark.parametrize("principal", ["", "alice"])
 @creating(versions="latest", why="AclControlManager.validateNewAcl", line="4.x")
 def test_invalid_principal(kafka: Kafka, principal: str) -> None:
-    """A principal without a colon answers INVALID_REQUEST."""
+    """A principal without a colon returns INVALID_REQUEST."""
     assert create(kafka, acl(principal, READ, TOPICS, kafka.name("topic"))) == [ErrorCode.INVALID_REQUEST]
 
 
 @creating(versions="latest", why="AclControlManager.validateNewAcl")
 def test_unheard_of_operation(kafka: Kafka) -> None:
-    """An operation that is not known answers INVALID_REQUEST."""
+    """An undefined operation returns INVALID_REQUEST."""
     row = acl(f"User:{kafka.name('user')}", 99, TOPICS, kafka.name("topic"))
     assert create(kafka, row) == [ErrorCode.INVALID_REQUEST]
 
@@ -243,7 +245,7 @@ def test_unheard_of_operation(kafka: Kafka) -> None:
 @pytest.mark.parametrize("field", ["resource_type", "operation", "permission_type", "resource_pattern_type"])
 @creating(versions="latest", why="CreateAclsRequest.validate")
 def test_create_unknown(kafka: Kafka, field: str) -> None:
-    """0, which is UNKNOWN, ends the connection."""
+    """The broker closes the connection if a field of a new ACL has the value 0 (UNKNOWN)."""
     row = acl(f"User:{kafka.name('user')}", READ, TOPICS, kafka.name("topic"))
     setattr(row, field, 0)
     connection = kafka.connection()
@@ -263,7 +265,7 @@ def test_create_unknown(kafka: Kafka, field: str) -> None:
 )
 @creating(versions="latest", why="AclBinding; KafkaApis.handleError")
 def test_create_from_a_filter(kafka: Kafka, field: str, value: int) -> None:
-    """ANY and MATCH are for filters: the request fails as a whole, with the same error for each row."""
+    """ANY or MATCH in a new ACL fails the entire request with the same error for every entry."""
     good = acl(f"User:{kafka.name('user')}", READ, TOPICS, kafka.name("topic"))
     bad = acl(f"User:{kafka.name('user')}", READ, TOPICS, kafka.name("topic"))
     setattr(bad, field, value)
@@ -274,7 +276,7 @@ def test_create_from_a_filter(kafka: Kafka, field: str, value: int) -> None:
 
 @creating(versions="1+", why=WHY, also=APIS)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad row does not hinder the good ones, and the order of the answer is that of the request."""
+    """An invalid ACL does not affect the other ACLs in the request, and the results are in request order."""
     principal = f"User:{kafka.name('user')}"
     good, bad = acl(principal, READ, TOPICS, kafka.name("topic")), acl(principal, READ, TOPICS, "")
     assert create(kafka, bad, good, bad) == [ErrorCode.INVALID_REQUEST, 0, ErrorCode.INVALID_REQUEST]
@@ -283,7 +285,7 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @creating(why=WHY)
 def test_create_none(kafka: Kafka) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no creations gets a response with no results."""
     assert create(kafka) == []
 
 
@@ -292,7 +294,7 @@ def test_create_none(kafka: Kafka) -> None:
 
 @deleting(versions="1+", why=WHY, also=APIS)
 def test_delete(kafka: Kafka, family: Family) -> None:
-    """A filter deletes what it finds, and the answer has each of them; the others stay."""
+    """DeleteAcls deletes the ACLs that match the filter, lists them in the response, and keeps the others."""
     result = delete(kafka, principal_filter=family.principal, operation=READ)
     assert result.error_code == 0
     gone = {
@@ -309,14 +311,14 @@ def test_delete(kafka: Kafka, family: Family) -> None:
 
 @deleting(versions="1+", why=WHY, also=APIS)
 def test_delete_nothing(kafka: Kafka) -> None:
-    """A filter that finds nothing is no error."""
+    """A filter that matches no ACLs succeeds."""
     result = delete(kafka, principal_filter=f"User:{kafka.name('user')}")
     assert (result.error_code, list(result.matching_acls)) == (0, [])
 
 
 @deleting(versions="1+", why=WHY, also=APIS)
 def test_delete_by_match(kafka: Kafka, family: Family) -> None:
-    """A MATCH filter deletes prefixed ACLs too, which bear on more than the resource named."""
+    """A MATCH filter also deletes matching prefixed ACLs, even though they apply to other resources too."""
     result = delete(
         kafka,
         principal_filter=family.principal,
@@ -331,7 +333,7 @@ def test_delete_by_match(kafka: Kafka, family: Family) -> None:
 
 @deleting(versions="1+", why=WHY, also=APIS)
 def test_delete_by_several(kafka: Kafka, family: Family) -> None:
-    """Several filters are answered one by one, in order."""
+    """Each filter gets its own result, in request order."""
     filters = [
         acl_filter(DeleteAclsFilter, principal_filter=family.principal, operation=operation)
         for operation in (WRITE, DESCRIBE, READ)
@@ -342,14 +344,14 @@ def test_delete_by_several(kafka: Kafka, family: Family) -> None:
 
 @deleting(why=WHY)
 def test_delete_by_no_filter(kafka: Kafka) -> None:
-    """A request about nothing is answered about nothing."""
+    """A request with no filters gets a response with no results."""
     assert list(kafka.ask(DeleteAclsRequest(filters=[])).filter_results) == []
 
 
-# --- versions before patterns
+# --- version 0, which has no pattern types
 
 
 @describing(versions="0", why="KIP-290", also=APIS)
 def test_version_0(family: Family) -> None:
-    """Version 0 knows literal ACLs alone."""
+    """DescribeAcls v0 returns only literal ACLs."""
     assert family.find(pattern_type_filter=LITERAL) == {family.literal, family.longer}

@@ -1,7 +1,7 @@
-"""What a user without rights is answered, API by API: which code, at which level, and what is hidden from him.
+"""The authorization error that each API returns to a principal without permission.
 
-alice, who is no super user, asks about resources that are closed by ACLs for somebody else (see conformance.acls).
-Codes are looked for in the whole answer: what is refused has the expected one, and nothing has another.
+The user alice, who is not a super user, requests resources whose ACLs allow only another principal (see `closed`). The
+cases collect the error codes at every level of the response, and the expected code must be the only nonzero one.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ ID = b"\x07" * 16
 
 
 class Names(NamedTuple):
-    """What a request may speak of. node: the broker that is asked, since one knows only its own settings."""
+    """The resources that a request can name. `node` is the receiving broker, which handles only its own configs."""
 
     topic: Topic
     group: str
@@ -93,7 +93,7 @@ class Names(NamedTuple):
 
     @property
     def partition(self) -> dict[str, Any]:
-        """A topic with one partition, under all the names that requests have for these."""
+        """Field values for one topic and partition, under every field name that the requests use for them."""
         index = {
             "partition": 0, "partition_index": 0, "index": 0, "committed_offset": 5, "timestamp": -1, "offset": 0,
             "fetch_offset": 0, "partition_max_bytes": 1000, "leader_epoch": 0, "current_leader_epoch": -1,
@@ -103,13 +103,13 @@ class Names(NamedTuple):
 
 
 def pick(group: Any, values: dict[str, Any]) -> dict[str, Any]:
-    """Those values that the struct has fields for."""
+    """Return the values for which the struct has a field."""
     names = {field.name for field in group.fields}
     return {name: value for name, value in values.items() if name in names}
 
 
 def rows(message: Message, field: str, names: Names, partitions: str, **more: Any) -> dict[str, Any]:
-    """{field: one topic with one partition} in the words of this request."""
+    """Build request fields for one topic with one partition, using this request's field names."""
     topic = _element(message, field)
     part = _element(topic, partitions)
     values = names.partition
@@ -127,7 +127,7 @@ def asked(api: Message, table: dict[Message, Callable[[Names], dict[str, Any]]],
 
 
 def codes(answer: Any) -> set[int]:
-    """All error codes that stand anywhere in an answer."""
+    """Return the error codes at every level of a response."""
     found: set[int] = set()
     for field in answer._group.fields:
         value = getattr(answer, field.name)
@@ -141,7 +141,7 @@ def codes(answer: Any) -> set[int]:
 
 @pytest.fixture
 def names(kafka: Kafka) -> Iterator[Names]:
-    """Of things that are closed to alice."""
+    """Yield resources that alice is not authorized to access."""
     made = Names(kafka.topic(), kafka.name("group"), kafka.name("txn"), kafka.home)
     resources = [(TOPICS, made.topic.name), (GROUPS, made.group), (TRANSACTIONS, made.transactional_id)]
     with closed(kafka, *resources, (CLUSTER, THE_CLUSTER)):
@@ -264,49 +264,49 @@ BY_CLUSTER: dict[Message, Callable[[Names], dict[str, Any]]] = {
 
 @case(*BY_TOPIC, feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_topic(alice: Kafka, names: Names, api: Message) -> None:
-    """A topic that the user may not touch answers TOPIC_AUTHORIZATION_FAILED, for each partition or for the topic."""
+    """A request for an unauthorized topic returns TOPIC_AUTHORIZATION_FAILED for the topic or for each partition."""
     found = codes(alice.ask(asked(api, BY_TOPIC, names)))
     assert found - {0} == {ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 
 
 @case(ProduceRequest, versions="3+", feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_produce(alice: Kafka, names: Names) -> None:
-    """Records for a topic that the user may not write to answer TOPIC_AUTHORIZATION_FAILED, and are not stored."""
+    """Producing to a topic without WRITE permission returns TOPIC_AUTHORIZATION_FAILED."""
     answer = alice.produce(names.topic, b"x")
     assert answer.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 @case(*BY_GROUP, feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_group(alice: Kafka, names: Names, api: Message) -> None:
-    """A group that the user may not touch answers GROUP_AUTHORIZATION_FAILED."""
+    """A request for an unauthorized group returns GROUP_AUTHORIZATION_FAILED."""
     found = codes(alice.ask(asked(api, BY_GROUP, names)))
     assert found - {0} == {ErrorCode.GROUP_AUTHORIZATION_FAILED}
 
 
 @case(*BY_NEW_GROUP, feature=FEATURE, why=WHY, also=APIS, needs=(*NEEDS, Feature("group.version", 1)))
 def test_new_group(alice: Kafka, names: Names, api: Message) -> None:
-    """The same of groups of the new consumer protocol."""
+    """A consumer protocol (KIP-848) request for an unauthorized group returns GROUP_AUTHORIZATION_FAILED."""
     found = codes(alice.ask(asked(api, BY_NEW_GROUP, names)))
     assert found - {0} == {ErrorCode.GROUP_AUTHORIZATION_FAILED}
 
 
 @case(*BY_TRANSACTIONAL_ID, feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_transactional_id(alice: Kafka, names: Names, api: Message) -> None:
-    """A transactional id that the user may not touch answers TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
+    """A request for an unauthorized transactional ID returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
     found = codes(alice.ask(asked(api, BY_TRANSACTIONAL_ID, names)))
     assert found - {0} == {ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED}
 
 
 @case(*BY_CLUSTER, feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_cluster(alice: Kafka, names: Names, api: Message) -> None:
-    """What is the cluster's business answers CLUSTER_AUTHORIZATION_FAILED to who may not touch it."""
+    """A cluster operation without permission on the cluster resource returns CLUSTER_AUTHORIZATION_FAILED."""
     found = codes(alice.ask(asked(api, BY_CLUSTER, names)))
     assert found - {0} == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 
 
 @case(FindCoordinatorRequest, versions="1+", feature=FEATURE, why=WHY, also=APIS, needs=NEEDS)
 def test_coordinator_of_a_transactional_id(alice: Kafka, names: Names) -> None:
-    """The coordinator of a transactional id is refused like the id itself."""
+    """FindCoordinator for an unauthorized transactional ID returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
     key = names.transactional_id
     found = codes(alice.ask(FindCoordinatorRequest(key=key, key_type=1, coordinator_keys=[key])))
     assert found - {0} == {ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED}
@@ -314,12 +314,12 @@ def test_coordinator_of_a_transactional_id(alice: Kafka, names: Names) -> None:
 
 @case(DescribeLogDirsRequest, versions="3+", feature=FEATURE, why="KIP-784", also=APIS, needs=NEEDS)
 def test_log_dirs(alice: Kafka, names: Names) -> None:
-    """Log directories are the cluster's business: CLUSTER_AUTHORIZATION_FAILED, and none is named."""
+    """From v3, DescribeLogDirs without DESCRIBE on the cluster returns CLUSTER_AUTHORIZATION_FAILED and no directories."""
     answer = alice.ask(DescribeLogDirsRequest(topics=None))
     assert (answer.error_code, list(answer.results)) == (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, [])
 
 
 @case(DescribeLogDirsRequest, versions="0-2", feature=FEATURE, why="KIP-784", also=APIS, needs=NEEDS)
 def test_log_dirs_without_a_code(alice: Kafka, names: Names) -> None:
-    """Versions that have no code for it answer that there are no log directories."""
+    """Before v3, which added the top-level error code, an unauthorized DescribeLogDirs returns no directories."""
     assert list(alice.ask(DescribeLogDirsRequest(topics=None)).results) == []

@@ -1,4 +1,4 @@
-"""Delegation tokens: create, renew, expire, describe, and logging in with one (KIP-48, KIP-373)."""
+"""Delegation tokens (KIP-48, KIP-373): creating, renewing, expiring and describing them, and token authentication."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def bob(kafka: Kafka) -> Kafka:
 
 
 def create(kafka: Kafka, *renewers: tuple[str, str], lifetime_ms: int = -1) -> Any:
-    """The answer, once the broker knows the token too (KRaft: it comes to it through the metadata log)."""
+    """Create a token, wait until the broker has it (in KRaft, from the metadata log), and return the response."""
     values = {
         "renewers": [{"principal_type": kind, "principal_name": name} for kind, name in renewers],
         "max_lifetime_ms": lifetime_ms,
@@ -74,7 +74,7 @@ def expire(kafka: Kafka, hmac: bytes, period_ms: int = -1) -> Any:
 
 
 def tokens(kafka: Kafka, *owners: tuple[str, str], all_owners: bool = True) -> dict[str, Any]:
-    """Token id -> row of DescribeDelegationToken."""
+    """Return the tokens from DescribeDelegationToken, keyed by token ID."""
     rows = [{"principal_type": kind, "principal_name": name} for kind, name in owners]
     answer = kafka.ask(
         make(DescribeDelegationTokenRequest, {"owners": None if all_owners and not owners else rows})
@@ -87,24 +87,24 @@ def setting(kafka: Kafka, name: str) -> int:
     return int(kafka.subject.setting(name) or 0)
 
 
-# --- where they are not to be had
+# --- connections that cannot make token requests
 
 
 @case(*ALL, feature=FEATURE, why="KafkaApis.allowTokenRequests")
 def test_not_over_plaintext(kafka: Kafka, api: Any) -> None:
-    """Who has not authenticated gets no tokens: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED."""
+    """A token request on an unauthenticated connection returns DELEGATION_TOKEN_REQUEST_NOT_ALLOWED."""
     assert kafka.ask(api()).error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
 
 
 @case(*ALL, feature=FEATURE, why="KafkaApis.allowTokenRequests", needs=NEEDS, also=ALL)
 def test_not_with_a_token(kafka: Kafka, alice: Kafka, api: Any) -> None:
-    """Who logged in with a token gets no further ones: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED."""
+    """A token request on a connection that authenticated with a token returns DELEGATION_TOKEN_REQUEST_NOT_ALLOWED."""
     user = with_token(kafka, create(alice))
     assert user.ask(api()).error_code == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
 
 
 def with_token(kafka: Kafka, made: Any) -> Kafka:
-    """Logged in with a token, over SCRAM."""
+    """Return a client that has authenticated with the token over SCRAM."""
     password = base64.b64encode(bytes(made.hmac)).decode()
 
     def logged_in() -> Kafka | None:
@@ -125,7 +125,9 @@ def with_token(kafka: Kafka, made: Any) -> Kafka:
 
 @case(CreateDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_create(kafka: Kafka, alice: Kafka) -> None:
-    """A token belongs to who asked, ends at the broker's limits, and has an id and a secret."""
+    """A new token is owned by the requester, has an ID and an HMAC, and uses the broker's expiry time and maximum
+    lifetime.
+    """
     made = create(alice)
     assert (made.error_code, made.principal_type, made.principal_name) == (0, *ALICE)
     limit, period = (
@@ -140,7 +142,7 @@ def test_create(kafka: Kafka, alice: Kafka) -> None:
 @pytest.mark.parametrize("lifetime_ms", [0, -1, -2, AGES_MS])
 @case(CreateDelegationTokenRequest, versions="latest", feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_longest_life(kafka: Kafka, alice: Kafka, lifetime_ms: int) -> None:
-    """No lifetime, a negative one and one above the broker's limit stand for that limit."""
+    """A max_lifetime_ms of 0 or less, or above delegation.token.max.lifetime.ms, is replaced by that limit."""
     made = create(alice, lifetime_ms=lifetime_ms)
     limit = setting(kafka, "delegation.token.max.lifetime.ms")
     assert (made.error_code, made.max_timestamp_ms - made.issue_timestamp_ms) == (0, limit)
@@ -148,7 +150,7 @@ def test_longest_life(kafka: Kafka, alice: Kafka, lifetime_ms: int) -> None:
 
 @case(CreateDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_short_life(alice: Kafka) -> None:
-    """A lifetime below the period of expiry bounds that too."""
+    """A max_lifetime_ms below delegation.token.expiry.time.ms also limits the token's expiry time."""
     made = create(alice, lifetime_ms=60_000)
     assert made.max_timestamp_ms - made.issue_timestamp_ms == 60_000
     assert made.expiry_timestamp_ms == made.max_timestamp_ms
@@ -162,7 +164,7 @@ def test_short_life(alice: Kafka) -> None:
     also=ALL,
 )
 def test_renewers_are_users(alice: Kafka) -> None:
-    """A renewer that is not of type User answers INVALID_PRINCIPAL_TYPE, and nothing is made."""
+    """A renewer whose principal type is not User returns INVALID_PRINCIPAL_TYPE and no token."""
     made = create(alice, ("Group", "staff"))
     assert made.error_code == ErrorCode.INVALID_PRINCIPAL_TYPE
     assert (made.issue_timestamp_ms, made.token_id, bytes(made.hmac)) == (-1, "", b"")
@@ -170,7 +172,7 @@ def test_renewers_are_users(alice: Kafka) -> None:
 
 @case(CreateDelegationTokenRequest, versions="3+", feature=FEATURE, why="KIP-373", needs=NEEDS, also=ALL)
 def test_for_somebody_else(alice: Kafka) -> None:
-    """Who may, makes tokens for another: that one owns it, and the one who asked is the requester."""
+    """From v3, an authorized user can create a token for another owner, and the response names both owner and requester."""
     values = {"owner_principal_type": "User", "owner_principal_name": "bob", "max_lifetime_ms": 60_000}
     made = alice.ask(make(CreateDelegationTokenRequest, values))
     assert (made.error_code, made.principal_type, made.principal_name) == (0, *BOB)
@@ -179,7 +181,7 @@ def test_for_somebody_else(alice: Kafka) -> None:
 
 @case(CreateDelegationTokenRequest, versions="latest", feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_two_tokens(alice: Kafka) -> None:
-    """Two tokens of a user have nothing in common."""
+    """Two tokens of the same user have different IDs and different HMACs."""
     first, second = create(alice), create(alice)
     assert first.token_id != second.token_id
     assert bytes(first.hmac) != bytes(second.hmac)
@@ -190,7 +192,9 @@ def test_two_tokens(alice: Kafka) -> None:
 
 @case(RenewDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_renew(alice: Kafka) -> None:
-    """The owner may renew for a period of his own: 4.x bounds it by the usual period, 3.9 by the token's life."""
+    """The owner can renew a token for a given period, which is capped at the token's maximum lifetime. Kafka 4.x also
+    caps it at delegation.token.expiry.time.ms.
+    """
     made = create(alice)
     soon, late = renew(alice, made.hmac, 60_000), renew(alice, made.hmac, AGES_MS)
     assert (soon.error_code, late.error_code) == (0, 0)
@@ -201,7 +205,7 @@ def test_renew(alice: Kafka) -> None:
 
 @case(RenewDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_renewer(alice: Kafka, bob: Kafka) -> None:
-    """A renewer may renew and expire; anybody else answers DELEGATION_TOKEN_OWNER_MISMATCH."""
+    """A listed renewer can renew and expire a token. Any other non-owner gets DELEGATION_TOKEN_OWNER_MISMATCH."""
     with_bob, without = create(alice, BOB), create(alice)
     assert renew(bob, with_bob.hmac).error_code == 0
     assert renew(bob, without.hmac).error_code == ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
@@ -213,13 +217,13 @@ def test_renewer(alice: Kafka, bob: Kafka) -> None:
     RenewDelegationTokenRequest, ExpireDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL
 )
 def test_unknown_token(alice: Kafka, api: Any) -> None:
-    """A secret that no token has answers DELEGATION_TOKEN_NOT_FOUND."""
+    """An unknown HMAC returns DELEGATION_TOKEN_NOT_FOUND."""
     assert alice.ask(api(hmac=b"nobody's")).error_code == ErrorCode.DELEGATION_TOKEN_NOT_FOUND
 
 
 @case(ExpireDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_expire_later(alice: Kafka) -> None:
-    """A period that is not negative sets the time of expiry, to the end of the token's life at most."""
+    """A non-negative expiry period sets the token's expiry time, capped at its maximum lifetime."""
     made = create(alice)
     late, soon = expire(alice, made.hmac, AGES_MS), expire(alice, made.hmac, 60_000)
     assert (late.error_code, late.expiry_timestamp_ms) == (0, made.max_timestamp_ms)
@@ -228,7 +232,7 @@ def test_expire_later(alice: Kafka) -> None:
 
 @case(ExpireDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_expire_now(alice: Kafka) -> None:
-    """A negative period removes the token at once."""
+    """A negative expiry period removes the token immediately."""
     made = create(alice)
     assert expire(alice, made.hmac, -1).error_code == 0
     eventually(lambda: made.token_id not in tokens(alice))
@@ -240,7 +244,7 @@ def test_expire_now(alice: Kafka) -> None:
 
 @case(DescribeDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_describe(alice: Kafka) -> None:
-    """A token is described to its owner with its secret, its times and its renewers."""
+    """The owner can describe a token and gets its HMAC, timestamps and renewers."""
     made = create(alice, BOB)
     row = tokens(alice)[made.token_id]
     assert (row.principal_type, row.principal_name, bytes(row.hmac)) == (*ALICE, bytes(made.hmac))
@@ -250,26 +254,26 @@ def test_describe(alice: Kafka) -> None:
 
 @case(DescribeDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_describe_by_owner(alice: Kafka) -> None:
-    """Owners choose: their tokens alone, and for an empty list none."""
+    """A list of owners selects only their tokens, and an empty list selects none."""
     made = create(alice)
     assert made.token_id in tokens(alice, ALICE)
     assert made.token_id not in tokens(alice, BOB)
     assert tokens(alice, all_owners=False) == {}
 
 
-# --- log in
+# --- authentication
 
 
 @case(CreateDelegationTokenRequest, versions="latest", feature=FEATURE, why="KIP-48", needs=NEEDS, also=ALL)
 def test_log_in(kafka: Kafka, alice: Kafka) -> None:
-    """With a token's id and secret one logs in over SCRAM, as its owner."""
+    """A client can authenticate over SCRAM with a token's ID and HMAC."""
     user = with_token(kafka, create(alice))
     assert user.topic().partitions == 1
 
 
 @case(CreateDelegationTokenRequest, versions="latest", feature=FEATURE, why="KIP-48", needs=NEEDS, also=ALL)
 def test_log_in_with_the_wrong_secret(kafka: Kafka, alice: Kafka) -> None:
-    """A wrong secret answers SASL_AUTHENTICATION_FAILED."""
+    """Token authentication with the wrong HMAC returns SASL_AUTHENTICATION_FAILED."""
     made = create(alice)
     with_token(kafka, made)
     login = kafka.login("SASL_PLAINTEXT", made.token_id, "SCRAM-SHA-256", password="wrong", token=True)

@@ -1,4 +1,4 @@
-"""Logging in on further listeners: TLS, and the SASL mechanisms with passwords."""
+"""Connecting over TLS, and authenticating with SASL/PLAIN and SASL/SCRAM."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 
 @case(ApiVersionsRequest, versions="latest", feature="TLS", why="SslTransportLayer", needs=(Listener("SSL"),))
 def test_tls(kafka: Kafka) -> None:
-    """Behind a TLS handshake the protocol is the same."""
+    """An SSL listener handles Kafka requests after the TLS handshake."""
     assert kafka.login("SSL").ask(ApiVersionsRequest(client_software_name="a", client_software_version="1"))
 
 
@@ -27,7 +27,7 @@ def test_tls(kafka: Kafka) -> None:
     needs=(Listener("SASL_PLAINTEXT"), Credentials("PLAIN", "alice")),
 )
 def test_plain(kafka: Kafka) -> None:
-    """PLAIN with the right password logs in, and requests are answered."""
+    """A client can authenticate with SASL/PLAIN and the correct password, and then send requests."""
     alice = kafka.login("SASL_PLAINTEXT", "alice", "PLAIN")
     assert alice.topic().partitions == 1
 
@@ -45,7 +45,7 @@ def test_plain(kafka: Kafka) -> None:
     ),
 )
 def test_scram(kafka: Kafka, mechanism: str, protocol: str) -> None:
-    """SCRAM with the right password logs in, and the server proves that it knows the password too."""
+    """A client can authenticate with SASL/SCRAM and the correct password, and the broker's server signature is valid."""
     assert kafka.login(protocol, "alice", mechanism).topic().partitions == 1
 
 
@@ -58,7 +58,7 @@ def test_scram(kafka: Kafka, mechanism: str, protocol: str) -> None:
     needs=(Listener("SASL_PLAINTEXT"), *(Credentials(name, "alice") for name in MECHANISMS)),
 )
 def test_wrong_password(kafka: Kafka, mechanism: str) -> None:
-    """A wrong password answers SASL_AUTHENTICATION_FAILED."""
+    """A wrong password returns SASL_AUTHENTICATION_FAILED."""
     with pytest.raises(LoginRefused) as refused:
         kafka.login("SASL_PLAINTEXT", "alice", mechanism, password="wrong").topic()
     assert refused.value.code == ErrorCode.SASL_AUTHENTICATION_FAILED

@@ -1,4 +1,4 @@
-"""What ACLs make of each other, read from authorized operations, and what is hidden from who may not see it."""
+"""How ACLs combine, as seen in authorized operations, and what the broker hides from unauthorized principals."""
 
 from __future__ import annotations
 
@@ -113,7 +113,9 @@ RIGHTS: list[tuple[str, list[tuple[str, int, int, dict[str, Any]]], set[int]]] =
 def test_rights(
     kafka: Kafka, alice: Kafka, acls: list[tuple[str, int, int, dict[str, Any]]], expected: set[int]
 ) -> None:
-    """ACLs of a user, of anybody, literal and prefixed add up; a denial beats them; READ, WRITE ... imply DESCRIBE."""
+    """ALLOW ACLs for the user and for User:*, literal and prefixed, are combined. DENY overrides ALLOW. READ, WRITE,
+    DELETE and ALTER imply DESCRIBE, and ALTER_CONFIGS implies DESCRIBE_CONFIGS.
+    """
     topic = kafka.topic()
     rows = []
     for principal, operation, permission, options in acls:
@@ -128,7 +130,7 @@ def test_rights(
 
 @case(DescribeGroupsRequest, versions="3+", feature=FEATURE, why="KIP-430", also=APIS, needs=NEEDS)
 def test_group_operations(kafka: Kafka, alice: Kafka) -> None:
-    """With READ on a group its authorized operations are READ and, implied, DESCRIBE."""
+    """With a READ ACL on a group, the authorized operations are READ and the implied DESCRIBE."""
     group = kafka.group()
     commit(kafka, group, kafka.topic().name)
     with with_acls(kafka, acl(ME, READ, GROUPS, group)):
@@ -137,12 +139,12 @@ def test_group_operations(kafka: Kafka, alice: Kafka) -> None:
         assert bits(row.authorized_operations) == {READ, DESCRIBE}
 
 
-# --- what is hidden
+# --- visibility of unauthorized resources
 
 
 @case(MetadataRequest, feature=FEATURE, why="KafkaApis.handleTopicMetadataRequest", also=APIS, needs=NEEDS)
 def test_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None:
-    """Asked for all topics, Metadata leaves out those that the user may not see."""
+    """Metadata for all topics omits the topics that the principal cannot describe."""
     seen, hidden = kafka.topic(), kafka.topic()
     with closed(kafka, (TOPICS, hidden.name)):
         rows = {row.name for row in alice.ask(MetadataRequest(topics=None if version else [])).topics}
@@ -152,7 +154,7 @@ def test_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None:
 
 @case(MetadataRequest, feature=FEATURE, why="KafkaApis.handleTopicMetadataRequest", also=APIS, needs=NEEDS)
 def test_topic_that_is_not_there(kafka: Kafka, alice: Kafka) -> None:
-    """A topic that is not there looks like one that the user may not see."""
+    """An unauthorized topic returns the same TOPIC_AUTHORIZATION_FAILED entry whether or not it exists."""
     name, real = kafka.name("topic"), kafka.topic()
     with closed(kafka, (TOPICS, name), (TOPICS, real.name)):
         rows = [metadata(alice, name=each) for each in (name, real.name)]
@@ -163,7 +165,7 @@ def test_topic_that_is_not_there(kafka: Kafka, alice: Kafka) -> None:
 
 @case(MetadataRequest, versions="12+", feature=FEATURE, why="KIP-516; KafkaApis", also=APIS, needs=NEEDS)
 def test_topic_by_id(kafka: Kafka, alice: Kafka) -> None:
-    """By its id a topic that the user may not see is refused without its name."""
+    """An unauthorized topic that is requested by ID returns TOPIC_AUTHORIZATION_FAILED with a null name."""
     topic = kafka.topic()
     with closed(kafka, (TOPICS, topic.name)):
         row = metadata(alice, topic_id=topic.id)
@@ -182,7 +184,7 @@ def test_topic_by_id(kafka: Kafka, alice: Kafka) -> None:
     needs=NEEDS,
 )
 def test_configs_of_what_is_not_there(kafka: Kafka, alice: Kafka) -> None:
-    """Settings of a topic that is not there are refused like those of one that the user may not see."""
+    """DescribeConfigs for an unauthorized topic returns TOPIC_AUTHORIZATION_FAILED even if the topic does not exist."""
     name = kafka.name("topic")
     with closed(kafka, (TOPICS, name)):
         resource = DescribeConfigsResource(resource_type=2, resource_name=name, configuration_keys=None)
@@ -199,7 +201,7 @@ def test_configs_of_what_is_not_there(kafka: Kafka, alice: Kafka) -> None:
     needs=NEEDS,
 )
 def test_delete_by_id(kafka: Kafka, alice: Kafka) -> None:
-    """To delete by id what one may not see is refused without its name; with DESCRIBE, with its name."""
+    """An unauthorized delete by topic ID returns TOPIC_AUTHORIZATION_FAILED, and reveals the name only with DESCRIBE."""
     topic = kafka.topic()
     request = DeleteTopicsRequest(topics=[DeleteTopicState(name=None, topic_id=topic.id)], timeout_ms=1000)
     with closed(kafka, (TOPICS, topic.name), (CLUSTER, THE_CLUSTER)):
@@ -212,7 +214,7 @@ def test_delete_by_id(kafka: Kafka, alice: Kafka) -> None:
 
 @case(CreateTopicsRequest, feature=FEATURE, why="KIP-11; ControllerApis.createTopics", also=APIS, needs=NEEDS)
 def test_create_by_prefix(kafka: Kafka, alice: Kafka) -> None:
-    """CREATE on a prefix lets a user make topics of that prefix, even where the cluster does not."""
+    """A prefixed CREATE ACL allows creating matching topics without CREATE on the cluster."""
     prefix = kafka.name("mine")
     mine = acl(ME, CREATE, TOPICS, prefix, pattern=PREFIXED)
     with closed(kafka, (CLUSTER, THE_CLUSTER)), with_acls(kafka, mine):
@@ -224,7 +226,9 @@ def test_create_by_prefix(kafka: Kafka, alice: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="5+", feature=FEATURE, why="KIP-525", also=APIS, needs=NEEDS)
 def test_created_but_not_described(kafka: Kafka, alice: Kafka) -> None:
-    """Without DESCRIBE_CONFIGS the topic is made, and the answer has an error code in place of its description."""
+    """Without DESCRIBE_CONFIGS, the topic is created, but the response has topic_config_error_code and no counts or
+    configs.
+    """
     name = kafka.name("topic")
     with with_acls(kafka, acl(ME, CREATE, TOPICS, name)):
         topics = [CreatableTopic(name=name, num_partitions=2, replication_factor=1)]
@@ -252,7 +256,7 @@ def commit(kafka: Kafka, group: str, *names: str) -> Any:
     needs=NEEDS,
 )
 def test_list_groups(kafka: Kafka, alice: Kafka) -> None:
-    """Groups that the user may not see are left out; with DESCRIBE on the cluster he would see all."""
+    """Without DESCRIBE on the cluster, ListGroups omits the groups that the principal cannot describe."""
     seen, hidden = kafka.group(), kafka.group()
     topic = kafka.topic()
     for group in (seen, hidden):
@@ -273,7 +277,7 @@ def test_list_groups(kafka: Kafka, alice: Kafka) -> None:
     needs=NEEDS,
 )
 def test_offsets_of_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None:
-    """Offsets of topics that the user may not see are left out where all are asked for."""
+    """OffsetFetch for all topics omits the topics that the principal cannot describe."""
     group, seen, hidden = kafka.group(), kafka.topic(), kafka.topic()
     commit(kafka, group, seen.name, hidden.name)
     with closed(kafka, (TOPICS, hidden.name)):
@@ -287,7 +291,7 @@ def test_offsets_of_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None
 
 @case(OffsetCommitRequest, feature=FEATURE, why="KafkaApis.handleOffsetCommitRequest", also=APIS, needs=NEEDS)
 def test_commit_for_some(kafka: Kafka, alice: Kafka) -> None:
-    """A commit is refused for the topics that the user may not read, and taken for the others."""
+    """OffsetCommit returns TOPIC_AUTHORIZATION_FAILED for topics without READ permission and commits the others."""
     group, open_topic, closed_topic = kafka.group(), kafka.topic(), kafka.topic()
     partition = OffsetCommitRequestPartition(partition_index=0, committed_offset=7)
     rows = [
@@ -305,7 +309,7 @@ def test_commit_for_some(kafka: Kafka, alice: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="4+", feature=FEATURE, why="KIP-699", also=APIS, needs=NEEDS)
 def test_coordinators_of_some(kafka: Kafka, alice: Kafka) -> None:
-    """Each key of a FindCoordinator stands for itself."""
+    """FindCoordinator authorizes each key separately."""
     seen, hidden = kafka.group(), kafka.name("group")
     with closed(kafka, (GROUPS, hidden)):
         answer = alice.ask(FindCoordinatorRequest(coordinator_keys=[seen, hidden], key_type=0))

@@ -1,6 +1,6 @@
-"""SASL step by step: the order of requests, what each mechanism's messages answer, and what ends a connection.
+"""The SASL state machine: request order, the messages of each mechanism, and the errors that close a connection.
 
-A connection on a SASL listener is asked here without the login that `kafka.login` does.
+These cases open their own connections and send each step themselves, instead of authenticating with `kafka.login`.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ scram = partial(
 
 @pytest.fixture
 def stranger(kafka: Kafka) -> Callable[..., Connection]:
-    """Opens connections to a listener, without a word said on them."""
+    """Yield a function that opens an unauthenticated connection to a listener."""
     opened: list[Connection] = []
 
     def connect(protocol: str = "SASL_PLAINTEXT", *, tls: bool = False) -> Connection:
@@ -75,7 +75,7 @@ def stranger(kafka: Kafka) -> Callable[..., Connection]:
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
 @case(SaslHandshakeRequest, versions="1", feature="SASL", why=WHY, needs=ALICE)
 def test_mechanisms(stranger: Any, mechanism: str) -> None:
-    """A mechanism that is enabled answers no error, and the list of all that are."""
+    """A handshake for an enabled mechanism succeeds and returns the list of enabled mechanisms."""
     answer = handshake(stranger(), mechanism)
     assert answer.error_code == 0
     assert mechanism in answer.mechanisms
@@ -84,7 +84,9 @@ def test_mechanisms(stranger: Any, mechanism: str) -> None:
 @pytest.mark.parametrize("mechanism", ["NOPE", "plain", "", "GSSAPI", "OAUTHBEARER"])
 @case(SaslHandshakeRequest, feature="SASL", why=WHY, needs=ALICE)
 def test_unsupported_mechanism(stranger: Any, version: int, mechanism: str) -> None:
-    """A mechanism that is not enabled answers UNSUPPORTED_SASL_MECHANISM, what there is instead, and the connection ends."""
+    """A mechanism that is not enabled returns UNSUPPORTED_SASL_MECHANISM with the enabled ones, and the connection is
+    closed.
+    """
     connection = stranger()
     answer = handshake(connection, mechanism, version)
     assert answer.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
@@ -94,7 +96,7 @@ def test_unsupported_mechanism(stranger: Any, version: int, mechanism: str) -> N
 
 @case(SaslHandshakeRequest, feature="SASL", why="SaslServerAuthenticator.handleHandshakeRequest", needs=ALICE)
 def test_handshake_twice(stranger: Any, version: int) -> None:
-    """A second handshake, where credentials are due, answers ILLEGAL_SASL_STATE, and the connection ends."""
+    """A second SaslHandshake during authentication returns ILLEGAL_SASL_STATE, and the connection is closed."""
     connection = greeted(stranger())
     assert handshake(connection, version=version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert connection.wait_closed()
@@ -102,7 +104,7 @@ def test_handshake_twice(stranger: Any, version: int) -> None:
 
 @case(SaslHandshakeRequest, feature="SASL", why="KafkaApis.handleSaslHandshakeRequest")
 def test_handshake_on_plaintext(kafka: Kafka) -> None:
-    """Where no SASL is spoken a handshake answers ILLEGAL_SASL_STATE and offers nothing, and the connection goes on."""
+    """On a non-SASL listener, SaslHandshake returns ILLEGAL_SASL_STATE and no mechanisms, and the connection stays open."""
     answer = kafka.ask(SaslHandshakeRequest(mechanism="PLAIN"))
     assert answer.error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert not {"PLAIN", "GSSAPI", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"}.intersection(
@@ -113,7 +115,7 @@ def test_handshake_on_plaintext(kafka: Kafka) -> None:
 
 @case(SaslAuthenticateRequest, feature="SASL", why="KafkaApis.handleSaslAuthenticateRequest")
 def test_authenticate_on_plaintext(kafka: Kafka) -> None:
-    """Where no SASL is spoken, credentials answer ILLEGAL_SASL_STATE, and the connection goes on."""
+    """On a non-SASL listener, SaslAuthenticate returns ILLEGAL_SASL_STATE, and the connection stays open."""
     answer = kafka.ask(SaslAuthenticateRequest(auth_bytes=b"\0alice\0secret"))
     assert answer.error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert kafka.ask(MetadataRequest(topics=[])).brokers
@@ -121,22 +123,22 @@ def test_authenticate_on_plaintext(kafka: Kafka) -> None:
 
 @sasl(SaslHandshakeRequest, versions="0", why="KIP-152; KIP-43")
 def test_tokens_without_header(kafka: Kafka, stranger: Any) -> None:
-    """After a handshake v0 the mechanism's tokens go bare, each behind its length alone."""
+    """After SaslHandshake v0, SASL tokens are exchanged as size-prefixed bytes without Kafka headers."""
     connection = stranger()
     assert handshake(connection, version=0).error_code == 0
     data = plain(kafka)
     connection.send_raw(len(data).to_bytes(4, "big") + data)
-    assert connection.receive_bytes(4) == bytes(4)  # PLAIN answers an empty token: a length of 0
+    assert connection.receive_bytes(4) == bytes(4)  # PLAIN replies with an empty token
     assert works(connection)
 
 
-# --- the order of requests
+# --- request order
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256"])
 @sasl(ApiVersionsRequest, why="KIP-35, KIP-152")
 def test_api_versions_first(stranger: Any, version: int, mechanism: str) -> None:
-    """ApiVersions is answered before the handshake."""
+    """A client can send ApiVersions before SaslHandshake."""
     connection = stranger()
     assert len(connection.ask(VERSIONS, version).api_keys) > 10
     assert handshake(connection, mechanism).error_code == 0
@@ -144,7 +146,7 @@ def test_api_versions_first(stranger: Any, version: int, mechanism: str) -> None
 
 @sasl(ApiVersionsRequest, versions="latest", why="SaslServerAuthenticator")
 def test_api_versions_twice(stranger: Any) -> None:
-    """ApiVersions is answered once before the handshake; a second one ends the connection."""
+    """The broker closes the connection on a second ApiVersions request before SaslHandshake."""
     connection = stranger()
     connection.ask(VERSIONS)
     with pytest.raises(Closed):
@@ -153,7 +155,7 @@ def test_api_versions_twice(stranger: Any) -> None:
 
 @sasl(ApiVersionsRequest, versions="latest", why="SaslServerAuthenticator")
 def test_api_versions_of_an_unknown_version(kafka: Kafka, stranger: Any) -> None:
-    """ApiVersions of a version from the future is answered in v0, and may be asked again."""
+    """Before SaslHandshake, an unsupported ApiVersions version gets a v0 UNSUPPORTED_VERSION response and can be retried."""
     connection = stranger()
     # key 18, version 99, correlation id 7, client id "c", no tagged fields
     connection.send_raw(bytes.fromhex("0000000c 0012 0063 00000007 0001 63 00"))
@@ -165,7 +167,7 @@ def test_api_versions_of_an_unknown_version(kafka: Kafka, stranger: Any) -> None
 
 @sasl(MetadataRequest, SaslAuthenticateRequest, DescribeClusterRequest, why=WHY)
 def test_anything_else_first(stranger: Any, api: Any, version: int) -> None:
-    """Any other request before the handshake ends the connection."""
+    """The broker closes the connection on any request other than ApiVersions before SaslHandshake."""
     connection = stranger()
     with pytest.raises(Closed):
         connection.ask(api(**({"topics": []} if api is MetadataRequest else {})), version)
@@ -173,7 +175,7 @@ def test_anything_else_first(stranger: Any, api: Any, version: int) -> None:
 
 @sasl(DescribeClusterRequest, versions="all", why=WHY)
 def test_request_between(stranger: Any, version: int) -> None:
-    """A request between handshake and credentials answers ILLEGAL_SASL_STATE, and the connection ends."""
+    """A request between SaslHandshake and SaslAuthenticate returns ILLEGAL_SASL_STATE, and the connection is closed."""
     connection = greeted(stranger())
     answer = connection.ask(DescribeClusterRequest(), version)
     assert answer.error_code == ErrorCode.ILLEGAL_SASL_STATE
@@ -182,7 +184,7 @@ def test_request_between(stranger: Any, version: int) -> None:
 
 @sasl(ApiVersionsRequest, why=WHY)
 def test_api_versions_between(stranger: Any, version: int) -> None:
-    """ApiVersions between handshake and credentials answers ILLEGAL_SASL_STATE, and the connection ends."""
+    """ApiVersions between SaslHandshake and SaslAuthenticate returns ILLEGAL_SASL_STATE, and the connection is closed."""
     connection = greeted(stranger())
     assert connection.ask(VERSIONS, version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert connection.wait_closed()
@@ -190,7 +192,7 @@ def test_api_versions_between(stranger: Any, version: int) -> None:
 
 @sasl(ApiVersionsRequest, why=WHY)
 def test_api_versions_afterwards(kafka: Kafka, stranger: Any, version: int) -> None:
-    """After the login ApiVersions is a request like another, as often as one likes."""
+    """After authentication, a client can send ApiVersions any number of times."""
     connection = logged_in(kafka, stranger())
     assert connection.ask(VERSIONS, version).error_code == 0
     assert connection.ask(VERSIONS, version).error_code == 0
@@ -198,7 +200,7 @@ def test_api_versions_afterwards(kafka: Kafka, stranger: Any, version: int) -> N
 
 @sasl(SaslAuthenticateRequest, why="KafkaApis.handleSaslAuthenticateRequest")
 def test_authenticate_again(kafka: Kafka, stranger: Any, version: int) -> None:
-    """Credentials after the login, without a handshake, answer ILLEGAL_SASL_STATE; the login stays."""
+    """After authentication, SaslAuthenticate without a new handshake returns ILLEGAL_SASL_STATE. The session stays valid."""
     connection = logged_in(kafka, stranger())
     assert token(connection, plain(kafka), version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert works(connection)
@@ -212,7 +214,9 @@ def test_authenticate_again(kafka: Kafka, stranger: Any, version: int) -> None:
     also=BOTH,
 )
 def test_handshake_again(kafka: Kafka, stranger: Any, version: int) -> None:
-    """Where logins do not end, a handshake after the login answers ILLEGAL_SASL_STATE; the login stays."""
+    """With connections.max.reauth.ms=0, SaslHandshake after authentication returns ILLEGAL_SASL_STATE. The session
+    stays valid.
+    """
     connection = logged_in(kafka, stranger())
     assert handshake(connection, version=version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert works(connection)
@@ -223,7 +227,7 @@ def test_handshake_again(kafka: Kafka, stranger: Any, version: int) -> None:
 
 @plainly(why="RFC 4616")
 def test_plain(kafka: Kafka, stranger: Any, version: int) -> None:
-    """The right password answers no error, no message and no bytes."""
+    """SASL/PLAIN with the correct password succeeds with no error message and empty auth_bytes."""
     connection = greeted(stranger())
     answer = token(connection, plain(kafka), version)
     assert (answer.error_code, answer.error_message or "", bytes(answer.auth_bytes)) == (0, "", b"")
@@ -239,14 +243,14 @@ def test_plain(kafka: Kafka, stranger: Any, version: int) -> None:
     also=BOTH,
 )
 def test_no_lifetime(kafka: Kafka, stranger: Any, version: int) -> None:
-    """A lifetime of 0 says that the login does not end."""
+    """With connections.max.reauth.ms=0, session_lifetime_ms is 0, which means that the session does not expire."""
     connection = greeted(stranger())
     assert token(connection, plain(kafka), version).session_lifetime_ms == 0
 
 
 @plainly(why="RFC 4616")
 def test_plain_for_oneself(kafka: Kafka, stranger: Any, version: int) -> None:
-    """An authorization id that is the user's own name is allowed."""
+    """SASL/PLAIN accepts an authorization ID that equals the user name."""
     connection = greeted(stranger())
     assert token(connection, b"alice" + plain(kafka), version).error_code == 0
 
@@ -269,7 +273,9 @@ def test_plain_for_oneself(kafka: Kafka, stranger: Any, version: int) -> None:
 )
 @plainly(versions="latest", why="RFC 4616")
 def test_plain_refused(kafka: Kafka, stranger: Any, data: bytes) -> None:
-    """Anything else answers SASL_AUTHENTICATION_FAILED with a message and without bytes, and the connection ends."""
+    """Wrong or malformed PLAIN credentials return SASL_AUTHENTICATION_FAILED with a message that does not contain the
+    password, and the connection is closed.
+    """
     connection = greeted(stranger())
     answer = token(connection, data.replace(b"SECRET", secret(kafka)))
     assert (answer.error_code, bytes(answer.auth_bytes)) == REFUSED
@@ -280,7 +286,7 @@ def test_plain_refused(kafka: Kafka, stranger: Any, data: bytes) -> None:
 
 @plainly(versions="latest", why="PlainSaslServer")
 def test_users_are_not_told_apart(stranger: Any) -> None:
-    """A wrong password and an unknown user answer the same message."""
+    """A wrong password and an unknown user return the same error message."""
     messages = set()
     for data in (b"\0alice\0wrong", b"\0nobody\0wrong"):
         connection = greeted(stranger())
@@ -293,7 +299,7 @@ def test_users_are_not_told_apart(stranger: Any) -> None:
 
 @scram()
 def test_scram_challenge(kafka: Kafka, stranger: Any) -> None:
-    """The server's first message has a nonce that begins with the client's, a salt and at least 4096 iterations."""
+    """The server-first message has a nonce that extends the client's nonce, a salt, and at least 4096 iterations."""
     exchange = Exchange(kafka, stranger())
     nonce = exchange.parts["r"]
     assert nonce.startswith("fyko")
@@ -304,13 +310,13 @@ def test_scram_challenge(kafka: Kafka, stranger: Any) -> None:
 
 @scram()
 def test_scram_nonces_differ(kafka: Kafka, stranger: Any) -> None:
-    """The same client nonce gets another server nonce each time."""
+    """The server nonce differs between exchanges, even for the same client nonce."""
     assert Exchange(kafka, stranger()).parts["r"] != Exchange(kafka, stranger()).parts["r"]
 
 
 @scram()
 def test_scram_logs_in(kafka: Kafka, stranger: Any) -> None:
-    """The right proof is answered by the server's signature, and requests are served."""
+    """A valid client proof returns the server signature and completes authentication."""
     connection = stranger()
     exchange = Exchange(kafka, connection)
     answer = token(connection, exchange.final(exchange.parts["r"]))
@@ -333,7 +339,9 @@ def test_scram_logs_in(kafka: Kafka, stranger: Any) -> None:
 )
 @scram()
 def test_scram_first_refused(stranger: Any, data: bytes) -> None:
-    """A channel binding and a malformed first message answer SASL_AUTHENTICATION_FAILED: the end."""
+    """A client-first message that is malformed, requests channel binding or names another authorization ID returns
+    SASL_AUTHENTICATION_FAILED, and the connection is closed.
+    """
     connection = greeted(stranger(), "SCRAM-SHA-256")
     answer = token(connection, data)
     assert (answer.error_code, bytes(answer.auth_bytes)) == REFUSED
@@ -351,7 +359,7 @@ def test_scram_first_refused(stranger: Any, data: bytes) -> None:
     differs="users-are-not-told",
 )
 def test_scram_unknown_user(stranger: Any) -> None:
-    """An unknown user is refused: at once, or with his proof, so that nobody learns who is known."""
+    """An unknown user gets SASL_AUTHENTICATION_FAILED, either immediately or, to hide which users exist, after the proof."""
     connection = greeted(stranger(), "SCRAM-SHA-256")
     answer = token(connection, b"n,,n=nobody,r=fyko")
     if not answer.error_code:
@@ -364,7 +372,7 @@ def test_scram_unknown_user(stranger: Any) -> None:
 
 @scram()
 def test_scram_extensions(stranger: Any) -> None:
-    """An authorization id that is the user's own, and extensions that are not known, do no harm."""
+    """SCRAM accepts an authorization ID that equals the user name, and ignores unknown extensions."""
     for data in (b"n,a=alice,n=alice,r=fyko", b"n,,n=alice,r=fyko,colour=blue"):
         connection = greeted(stranger(), "SCRAM-SHA-256")
         assert token(connection, data).auth_bytes.startswith(b"r=fyko")
@@ -373,7 +381,7 @@ def test_scram_extensions(stranger: Any) -> None:
 @pytest.mark.parametrize("fault", ["nonce", "client nonce", "proof", "no proof", "other user's proof"])
 @scram()
 def test_scram_final_refused(kafka: Kafka, stranger: Any, fault: str) -> None:
-    """A nonce that is not the server's and a wrong proof answer SASL_AUTHENTICATION_FAILED."""
+    """A wrong nonce or a wrong or missing proof returns SASL_AUTHENTICATION_FAILED, and the connection is closed."""
     connection = stranger()
     exchange = Exchange(kafka, connection)
     nonce = exchange.parts["r"]
@@ -396,7 +404,7 @@ def test_scram_final_refused(kafka: Kafka, stranger: Any, fault: str) -> None:
 
 @case(ApiVersionsRequest, versions="latest", feature="TLS", why="SslTransportLayer", needs=(Listener("SSL"),))
 def test_plaintext_to_tls(stranger: Any) -> None:
-    """A request in the clear on a TLS listener is not answered: the connection ends."""
+    """A plaintext request to an SSL listener gets no Kafka response."""
     connection = stranger("SSL")
     connection.send(VERSIONS, 3)
     with pytest.raises((Closed, AssertionError)):
@@ -405,7 +413,7 @@ def test_plaintext_to_tls(stranger: Any) -> None:
 
 @case(ApiVersionsRequest, feature="TLS", why="SslTransportLayer", needs=(Listener("SSL"),))
 def test_over_tls(stranger: Any, version: int) -> None:
-    """Behind a TLS handshake the protocol is the same, pipelined requests included."""
+    """An SSL listener handles pipelined requests after the TLS handshake."""
     connection = stranger("SSL", tls=True)
     connection.send(VERSIONS, version)
     connection.send(VERSIONS, version)
@@ -421,7 +429,7 @@ def test_over_tls(stranger: Any, version: int) -> None:
     also=BOTH,
 )
 def test_sasl_over_tls(kafka: Kafka, stranger: Any, version: int) -> None:
-    """SASL over TLS goes as without."""
+    """SASL authentication on a SASL_SSL listener works as it does on SASL_PLAINTEXT."""
     connection = greeted(stranger("SASL_SSL", tls=True))
     assert token(connection, plain(kafka), version).error_code == 0
     assert works(connection)

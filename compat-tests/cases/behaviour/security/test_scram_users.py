@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials and AlterUserScramCredentials: users with SCRAM passwords, and what is refused."""
+"""DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554)."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ def deletion(user: str, mechanism: int = SHA_256) -> Any:
 
 
 def alter(kafka: Kafka, *rows: Any) -> dict[str, int]:
-    """User -> code, of upsertions and deletions in one request."""
+    """Send the upsertions and deletions in one request and return each user's error code."""
     deletions = [row for row in rows if isinstance(row, ScramCredentialDeletion.cls)]
     upsertions = [row for row in rows if isinstance(row, ScramCredentialUpsertion.cls)]
     answer = kafka.ask(AlterUserScramCredentialsRequest(deletions=deletions, upsertions=upsertions))
     codes = {row.user: row.error_code for row in answer.results}
-    assert len(codes) == len(answer.results), "a user is answered once"
+    assert len(codes) == len(answer.results), "the response lists a user more than once"
     return codes
 
 
 def describe(kafka: Kafka, *users: str) -> dict[str, Any]:
-    """User -> row of the answer."""
+    """Return the DescribeUserScramCredentials results, keyed by user name."""
     answer = kafka.ask(DescribeUserScramCredentialsRequest(users=[UserName(name=user) for user in users]))
     assert answer.error_code == 0
     return {row.user: row for row in answer.results}
@@ -68,7 +68,7 @@ def user_with(kafka: Kafka, *mechanisms: int) -> Iterator[str]:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_upsert(kafka: Kafka) -> None:
-    """A user has credentials for each mechanism, with their iterations; nothing of the password is shown."""
+    """A user can have one credential per SCRAM mechanism, and each is described with its iteration count."""
     with user_with(kafka, SHA_256, SHA_512) as user:
         row = describe(kafka, user)[user]
         assert row.error_code == 0
@@ -77,7 +77,7 @@ def test_upsert(kafka: Kafka) -> None:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_upsert_again(kafka: Kafka) -> None:
-    """An upsertion replaces what is there of the mechanism, and leaves the other alone."""
+    """An upsertion replaces the user's credential for that mechanism and keeps the other one."""
     with user_with(kafka, SHA_256, SHA_512) as user:
         assert alter(kafka, upsertion(user, SHA_256, 8192)) == {user: 0}
         eventually(lambda: credentials(describe(kafka, user)[user]) == {(SHA_256, 8192), (SHA_512, 4096)})
@@ -85,7 +85,7 @@ def test_upsert_again(kafka: Kafka) -> None:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_delete(kafka: Kafka) -> None:
-    """A deletion takes one mechanism away; with the last one the user is unknown."""
+    """A deletion removes one credential. After the last one is removed, describing the user returns RESOURCE_NOT_FOUND."""
     with user_with(kafka, SHA_256, SHA_512) as user:
         assert alter(kafka, deletion(user, SHA_256)) == {user: 0}
         eventually(lambda: credentials(describe(kafka, user)[user]) == {(SHA_512, 4096)})
@@ -95,7 +95,7 @@ def test_delete(kafka: Kafka) -> None:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_delete_what_is_not_there(kafka: Kafka) -> None:
-    """Deleting a mechanism that the user lacks, or of an unknown user, answers RESOURCE_NOT_FOUND."""
+    """Deleting a credential that does not exist returns RESOURCE_NOT_FOUND, whether or not the user exists."""
     stranger = kafka.name("user")
     with user_with(kafka, SHA_256) as user:
         assert alter(kafka, deletion(user, SHA_512)) == {user: ErrorCode.RESOURCE_NOT_FOUND}
@@ -105,14 +105,14 @@ def test_delete_what_is_not_there(kafka: Kafka) -> None:
 @pytest.mark.parametrize("iterations", [4095, 16385, 0, -1, 2**31 - 1])
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why="ScramControlManager; ScramMechanism")
 def test_iterations(kafka: Kafka, iterations: int) -> None:
-    """Less than 4096 iterations, or more than 16384, answer UNACCEPTABLE_CREDENTIAL."""
+    """An iteration count below 4096 or above 16384 returns UNACCEPTABLE_CREDENTIAL."""
     user = kafka.name("user")
     assert alter(kafka, upsertion(user, SHA_256, iterations)) == {user: ErrorCode.UNACCEPTABLE_CREDENTIAL}
 
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why="ScramControlManager", also=ALSO)
 def test_most_iterations(kafka: Kafka) -> None:
-    """16384 iterations are allowed."""
+    """The broker accepts an iteration count of 16384."""
     with user_with(kafka, SHA_256) as user:
         assert alter(kafka, upsertion(user, SHA_256, 16384)) == {user: 0}
 
@@ -121,7 +121,7 @@ def test_most_iterations(kafka: Kafka) -> None:
 @pytest.mark.parametrize("mechanism", [0, 3, 127, -1])
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY)
 def test_unknown_mechanism(kafka: Kafka, make: Any, mechanism: int) -> None:
-    """A mechanism that is not known answers UNSUPPORTED_SASL_MECHANISM."""
+    """An unknown mechanism returns UNSUPPORTED_SASL_MECHANISM."""
     user = kafka.name("user")
     row = make(user)
     row.mechanism = mechanism
@@ -131,7 +131,7 @@ def test_unknown_mechanism(kafka: Kafka, make: Any, mechanism: int) -> None:
 @pytest.mark.parametrize("make", [upsertion, deletion], ids=["upsert", "delete"])
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY)
 def test_no_name(kafka: Kafka, make: Any) -> None:
-    """An empty user name answers UNACCEPTABLE_CREDENTIAL."""
+    """An empty user name returns UNACCEPTABLE_CREDENTIAL."""
     assert alter(kafka, make("")) == {"": ErrorCode.UNACCEPTABLE_CREDENTIAL}
 
 
@@ -139,7 +139,7 @@ def test_no_name(kafka: Kafka, make: Any) -> None:
 @pytest.mark.parametrize("second", [upsertion, deletion], ids=["upsert", "delete"])
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_twice_in_a_request(kafka: Kafka, first: Any, second: Any) -> None:
-    """The same user and mechanism twice in a request answers DUPLICATE_RESOURCE once, and nothing is changed."""
+    """Two changes to the same user and mechanism return a single DUPLICATE_RESOURCE result and change nothing."""
     with user_with(kafka, SHA_256) as user:
         assert alter(kafka, first(user), second(user)) == {user: ErrorCode.DUPLICATE_RESOURCE}
         assert credentials(describe(kafka, user)[user]) == {(SHA_256, 4096)}
@@ -154,7 +154,9 @@ def test_twice_in_a_request(kafka: Kafka, first: Any, second: Any) -> None:
     differs="two-mechanisms-at-once",
 )
 def test_two_mechanisms_in_a_request(kafka: Kafka) -> None:
-    """A user with two mechanisms in a request answers DUPLICATE_RESOURCE and is not changed; with ZooKeeper he gets both."""
+    """Upserting two mechanisms for one user either stores both, as in ZooKeeper mode, or returns DUPLICATE_RESOURCE and
+    stores neither.
+    """
     user = kafka.name("user")
     codes = alter(kafka, upsertion(user, SHA_256), upsertion(user, SHA_512))
     if codes == {user: 0}:
@@ -167,7 +169,7 @@ def test_two_mechanisms_in_a_request(kafka: Kafka) -> None:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_each_stands_for_itself(kafka: Kafka) -> None:
-    """A bad user of a request does not hinder the good ones."""
+    """An error for one user does not affect the other users in the request."""
     bad = kafka.name("user")
     with user_with(kafka, SHA_256) as user:
         codes = alter(kafka, upsertion(bad, SHA_256, 1), upsertion(user, SHA_256, 5000))
@@ -176,13 +178,13 @@ def test_each_stands_for_itself(kafka: Kafka) -> None:
 
 @case(AlterUserScramCredentialsRequest, feature=FEATURE, why=WHY)
 def test_no_rows(kafka: Kafka) -> None:
-    """A request about nobody is answered about nobody."""
+    """A request with no changes gets a response with no results."""
     assert alter(kafka) == {}
 
 
 @case(DescribeUserScramCredentialsRequest, feature=FEATURE, why=WHY)
 def test_describe_unknown(kafka: Kafka) -> None:
-    """A user that is not known answers RESOURCE_NOT_FOUND, with a message; the request as a whole does not fail."""
+    """An unknown user returns RESOURCE_NOT_FOUND with an error message, and there is no top-level error."""
     user = kafka.name("user")
     row = describe(kafka, user)[user]
     assert (row.error_code, list(row.credential_infos)) == (ErrorCode.RESOURCE_NOT_FOUND, [])
@@ -191,13 +193,13 @@ def test_describe_unknown(kafka: Kafka) -> None:
 
 @case(DescribeUserScramCredentialsRequest, feature=FEATURE, why=WHY)
 def test_describe_no_name(kafka: Kafka) -> None:
-    """An empty name is an unknown user."""
+    """Describing an empty user name returns RESOURCE_NOT_FOUND."""
     assert describe(kafka, "")[""].error_code == ErrorCode.RESOURCE_NOT_FOUND
 
 
 @case(DescribeUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_describe_twice(kafka: Kafka) -> None:
-    """A user named twice answers DUPLICATE_RESOURCE, once; the others are described."""
+    """A duplicate user returns DUPLICATE_RESOURCE without affecting the other users."""
     with user_with(kafka, SHA_256) as twice, user_with(kafka, SHA_256) as once:
         rows = describe(kafka, twice, twice, once)
         assert {user: row.error_code for user, row in rows.items()} == {
@@ -209,7 +211,7 @@ def test_describe_twice(kafka: Kafka) -> None:
 @pytest.mark.parametrize("users", [None, []], ids=["null", "empty"])
 @case(DescribeUserScramCredentialsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_describe_all(kafka: Kafka, users: list[Any] | None) -> None:
-    """Null, or an empty list, asks for all users."""
+    """A null or empty user list returns all users."""
     with user_with(kafka, SHA_512) as user:
         answer = kafka.ask(DescribeUserScramCredentialsRequest(users=users))
         assert answer.error_code == 0

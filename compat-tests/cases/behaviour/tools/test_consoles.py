@@ -1,4 +1,4 @@
-"""kafbat UI, AKHQ and Redpanda Console: what their pages ask for, in the versions that they choose."""
+"""The requests that kafbat UI, AKHQ and Redpanda Console send, in the API versions that they use."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from wire.messages.offset_commit import OffsetCommitRequest
 from wire.messages.offset_fetch import OffsetFetchRequest
 from wire.schema import Message
 
-ANY = 1  # resource type, pattern type, operation and permission of a filter that takes all
+ANY = 1  # matches every resource type, pattern type, operation and permission type in an ACL filter
 SHOWN_OF_A_TOPIC = {
     "cleanup.policy",
     "max.message.bytes",
@@ -59,7 +59,9 @@ def any_acl() -> Any:
     why="kafbat UI's ReactiveAdminClient.ConfigRelatedInfo",
 )
 def test_the_version_of_the_broker(kafka: Kafka) -> None:
-    """Either the settings have inter.broker.protocol.version, or the features metadata.version: pages appear by it."""
+    """The broker reports delete.topic.enable and either inter.broker.protocol.version or the metadata.version feature.
+    kafbat UI uses them to decide which pages to show.
+    """
     row = describe(KAFBAT_UI.at(kafka), BROKER, str(min(kafka.nodes)))
     settings = {config.name: config.value for config in row.configs}
     assert settings.get("delete.topic.enable") in ("true", "false")
@@ -77,7 +79,9 @@ def test_the_version_of_the_broker(kafka: Kafka) -> None:
     "tool", [KAFBAT_UI, AKHQ, REDPANDA_CONSOLE], ids=["kafbat-UI", "AKHQ", "Redpanda-Console"]
 )
 def test_whether_there_is_access_control(kafka: Kafka, tool: Tool) -> None:
-    """A filter for all ACLs is answered with SECURITY_DISABLED without an authorizer, and with one without an error."""
+    """DescribeAcls with a match-all filter succeeds if an authorizer is configured and returns SECURITY_DISABLED
+    otherwise.
+    """
     expected = (
         ErrorCode.NONE if kafka.subject.setting("authorizer.class.name") else ErrorCode.SECURITY_DISABLED
     )
@@ -88,10 +92,10 @@ def test_whether_there_is_access_control(kafka: Kafka, tool: Tool) -> None:
     DescribeConfigsRequest,
     versions="latest",
     feature="kafbat UI",
-    why="kafbat UI's page of a topic's settings; KIP-569",
+    why="kafbat UI's topic settings page; KIP-569",
 )
 def test_settings_with_their_documentation(kafka: Kafka) -> None:
-    """The settings of a topic come with their values, and with their documentation where it is asked for."""
+    """DescribeConfigs with include_documentation returns a value and documentation for the common topic configs."""
     row = describe(KAFBAT_UI.at(kafka), TOPIC, kafka.topic().name, synonyms=True, documentation=True)
     shown = {config.name: config for config in row.configs}
     assert shown.keys() >= SHOWN_OF_A_TOPIC
@@ -106,7 +110,9 @@ def test_settings_with_their_documentation(kafka: Kafka) -> None:
     also=(DescribeGroupsRequest, OffsetCommitRequest),
 )
 def test_a_classic_group_described_as_a_new_one(kafka: Kafka) -> None:
-    """Java asks ConsumerGroupDescribe first, and about a classic group is told so; then it asks DescribeGroups."""
+    """ConsumerGroupDescribe for a classic group returns GROUP_ID_NOT_FOUND or UNSUPPORTED_VERSION, so that the Java
+    admin client falls back to DescribeGroups, which succeeds.
+    """
     console, group = KAFBAT_UI.at(kafka), kafka.group()
     assert commit(kafka, group, kafka.topic()) == 0
     (row,) = console.ask(ConsumerGroupDescribeRequest(group_ids=[group])).groups
@@ -124,7 +130,7 @@ def test_a_classic_group_described_as_a_new_one(kafka: Kafka) -> None:
     why="AKHQ's AbstractKafkaWrapper.describeLogDir; akhq#1112",
 )
 def test_sizes_for_the_list_of_topics(kafka: Kafka) -> None:
-    """DescribeLogDirs of all topics has no error on any broker, and each partition's size: AKHQ lists no topic without."""
+    """DescribeLogDirs for all topics succeeds on every broker and returns partition sizes. AKHQ needs it to list topics."""
     topic = kafka.topic()
     assert kafka.produce(topic, b"x" * 1000).error_code == 0
     sizes = []
@@ -147,7 +153,7 @@ def test_sizes_for_the_list_of_topics(kafka: Kafka) -> None:
     why="AKHQ's AbstractKafkaWrapper.describeTopicsOffsets; KAFKA-7556",
 )
 def test_the_first_offset_by_time(kafka: Kafka) -> None:
-    """The time 0 finds a topic's first record: AKHQ takes its offset for the beginning."""
+    """ListOffsets with timestamp 0 returns the first record, which AKHQ uses as the partition's start offset."""
     topic = kafka.topic(retention_ms=-1)
     kafka.produce(topic, b"a", b"b")
     wanted = ListOffsetsPartition(partition_index=0, timestamp=0)
@@ -173,7 +179,7 @@ def test_the_first_offset_by_time(kafka: Kafka) -> None:
     why="Redpanda Console's GetEndpointCompatibility",
 )
 def test_a_page_for_each_announced_api(kafka: Kafka, api: Message) -> None:
-    """What ApiVersions announces is answered without an error: a page appears for it, and would fail."""
+    """Each advertised admin API succeeds, because Redpanda Console enables a page for it."""
     assert REDPANDA_CONSOLE.at(kafka).ask(api()).error_code == 0
 
 
@@ -185,7 +191,7 @@ def test_a_page_for_each_announced_api(kafka: Kafka, api: Message) -> None:
     also=(OffsetCommitRequest,),
 )
 def test_offsets_of_a_group(kafka: Kafka) -> None:
-    """Committed offsets in the newest version, which names topics by their ids."""
+    """OffsetFetch returns committed offsets in the version that Redpanda Console uses, which can identify topics by ID."""
     topic, group = kafka.topic(), kafka.group()
     assert commit(kafka, group, topic, 5) == 0
     assert committed(REDPANDA_CONSOLE.at(kafka), group, topic).committed_offset == 5

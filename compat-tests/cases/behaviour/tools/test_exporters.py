@@ -1,4 +1,4 @@
-"""kafka_exporter and Burrow, which tell how far groups are behind: their requests, in the versions that they choose."""
+"""The requests that the lag monitors kafka_exporter and Burrow send, in the API versions that they use."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ from wire.stored.offset_commit import OffsetCommitKey, OffsetCommitValue
 
 OFFSETS_TOPIC = "__consumer_offsets"
 OFFSET_KEYS, GROUP_KEY = (0, 1), 2
-KNOWN_VALUES = {0, 1, 3, 4}  # versions of a commit's value that Burrow reads
+KNOWN_VALUES = {0, 1, 3, 4}  # the OffsetCommitValue versions that Burrow can parse
 
 
 @case(ApiVersionsRequest, versions="latest", feature="consoles and exporters", why="KIP-896")
 @pytest.mark.parametrize("tool", TOOLS, ids=[tool.name.replace(" ", "-") for tool in TOOLS])
 def test_versions_that_both_know(kafka: Kafka, tool: Tool) -> None:
-    """Of each API that a program asks for and the broker announces, there is a version that both know."""
+    """For each API that the tool uses, the broker's minimum version is not above the highest version that the tool sends."""
     ranges = {
         row.api_key: row.min_version
         for row in kafka.ask(ApiVersionsRequest(client_software_name="c")).api_keys
@@ -55,7 +55,7 @@ def test_versions_that_both_know(kafka: Kafka, tool: Tool) -> None:
 
 @case(MetadataRequest, versions="latest", feature="kafka_exporter", why="kafka_exporter's topic metrics")
 def test_leaders_and_replicas(kafka: Kafka) -> None:
-    """One Metadata tells of all topics each partition's leader, replicas and in-sync replicas."""
+    """Metadata for all topics returns each partition's leader and ISR, which are among its replicas."""
     topic = kafka.topic(2)
     answer = KAFKA_EXPORTER.at(kafka).ask(MetadataRequest(topics=None))
     nodes = {broker.node_id for broker in answer.brokers}
@@ -73,7 +73,7 @@ def test_leaders_and_replicas(kafka: Kafka) -> None:
     also=(DescribeGroupsRequest, OffsetFetchRequest, OffsetCommitRequest, ListOffsetsRequest),
 )
 def test_the_lag_of_a_group(kafka: Kafka) -> None:
-    """The first versions of ListGroups and DescribeGroups find a group, and its lag is its commit below the end."""
+    """The ListGroups, DescribeGroups, OffsetFetch and ListOffsets versions that kafka_exporter uses yield a group's lag."""
     exporter, topic, group = KAFKA_EXPORTER.at(kafka), kafka.topic(), kafka.group()
     kafka.produce(topic, b"a", b"b", b"c")
     assert commit(kafka, group, topic, 1) == 0
@@ -92,7 +92,7 @@ def test_the_lag_of_a_group(kafka: Kafka) -> None:
     also=(OffsetCommitRequest,),
 )
 def test_a_partition_without_a_commit(kafka: Kafka) -> None:
-    """A partition that the group did not commit has the offset -1 and no error; one beside it has its own."""
+    """OffsetFetch returns offset -1 and no error for a partition without a commit, even if another partition has one."""
     topic, group = kafka.topic(2), kafka.group()
     assert commit(kafka, group, topic, 1, partition=1) == 0
     rows = [committed(KAFKA_EXPORTER.at(kafka), group, topic, partition) for partition in (0, 1)]
@@ -100,7 +100,7 @@ def test_a_partition_without_a_commit(kafka: Kafka) -> None:
 
 
 def end(kafka: Kafka, topic: Topic, timestamp: int = LATEST) -> int:
-    """By the versions of who asks."""
+    """Return partition 0's offset for `timestamp`, using the client's ListOffsets version."""
     row = ListOffsetsPartition(partition_index=0, timestamp=timestamp)
     request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic(name=topic.name, partitions=[row])])
     (found,) = kafka.ask(request).topics[0].partitions
@@ -119,7 +119,9 @@ def end(kafka: Kafka, topic: Topic, timestamp: int = LATEST) -> int:
     also=(OffsetCommitRequest,),
 )
 def test_commits_in_the_offsets_topic(kafka: Kafka) -> None:
-    """A commit can be read from __consumer_offsets: group, topic and partition in the key, the offset in the value."""
+    """Each commit is readable from __consumer_offsets, with group, topic and partition in the key and offset in the
+    value.
+    """
     topic, group = kafka.topic(), kafka.group()
     ends = ends_of_offsets(kafka)
     assert commit(kafka, group, topic, 7) == 0
@@ -144,7 +146,7 @@ def test_commits_in_the_offsets_topic(kafka: Kafka) -> None:
     also=(DeleteGroupsRequest,),
 )
 def test_a_deleted_group_in_the_offsets_topic(kafka: Kafka) -> None:
-    """A group that is deleted leaves a record with its name and no value: Burrow forgets it then."""
+    """Deleting a group writes a tombstone to __consumer_offsets, which makes Burrow drop the group."""
     (member,) = stable(kafka)
     assert member.leave() == 0
     ends = ends_of_offsets(kafka)
@@ -160,7 +162,7 @@ def test_a_deleted_group_in_the_offsets_topic(kafka: Kafka) -> None:
 
 
 def ends_of_offsets(kafka: Kafka) -> dict[int, int]:
-    """Partition of __consumer_offsets -> its end."""
+    """Return the log end offset of each partition of __consumer_offsets."""
     wanted = [MetadataRequestTopic(name=OFFSETS_TOPIC)]
     (row,) = BURROW.at(kafka).ask(MetadataRequest(topics=wanted, allow_auto_topic_creation=False)).topics
     topic = Topic(OFFSETS_TOPIC, bytes(row.topic_id), len(row.partitions))
@@ -168,7 +170,7 @@ def ends_of_offsets(kafka: Kafka) -> dict[int, int]:
 
 
 def stored_since(kafka: Kafka, ends: dict[int, int]) -> list[tuple[bytes, bytes | None]]:
-    """Keys and values of all records behind these ends."""
+    """Return the keys and values that were appended to __consumer_offsets at or after the given offsets."""
     burrow, topic = BURROW.at(kafka), Topic(OFFSETS_TOPIC, bytes(16), len(ends))
     found = []
     for partition, start in ends.items():
@@ -178,5 +180,5 @@ def stored_since(kafka: Kafka, ends: dict[int, int]) -> list[tuple[bytes, bytes 
 
 
 def read(message: Message, data: bytes) -> Any:
-    """What is stored has its version in front."""
+    """Parse a stored key or value, which starts with its 2-byte version."""
     return message.parse(int.from_bytes(data[:2], "big"), data, 2)[0]

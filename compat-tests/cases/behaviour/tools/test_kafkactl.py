@@ -1,4 +1,4 @@
-"""kafkactl takes every broker for Kafka 2.5: all that it changes goes out in old versions."""
+"""The admin requests of kafkactl, which assumes Kafka 2.5 and therefore uses old API versions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ FEATURE = "kafkactl"
     also=(CreatePartitionsRequest, IncrementalAlterConfigsRequest, DeleteTopicsRequest),
 )
 def test_the_life_of_a_topic(kafka: Kafka) -> None:
-    """A topic is made, gets more partitions and a setting, and is deleted."""
+    """With kafkactl's API versions, a client can create a topic, add partitions, alter a config and delete the topic."""
     ctl, name = KAFKACTL.at(kafka), kafka.name("ctl")
     assert create_one(ctl, name).error_code == 0
     kafka.wait_led(name, 1)
@@ -57,7 +57,7 @@ def test_the_life_of_a_topic(kafka: Kafka) -> None:
     why="kafkactl's topic-operation.go; Sarama's ClusterAdmin",
 )
 def test_records_are_deleted(kafka: Kafka) -> None:
-    """`kafkactl delete records` moves the beginning of a partition."""
+    """DeleteRecords, as `kafkactl delete records` sends it, advances the log start offset."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b", b"c")
     row = DeleteRecordsPartition(partition_index=0, offset=2)
@@ -77,7 +77,7 @@ def test_records_are_deleted(kafka: Kafka) -> None:
     also=(OffsetCommitRequest, OffsetDeleteRequest, DeleteGroupsRequest),
 )
 def test_the_offsets_of_a_group(kafka: Kafka) -> None:
-    """All offsets of a group are listed, one is deleted, and then the group."""
+    """With kafkactl's API versions, a client can list a group's offsets, delete one of them and delete the group."""
     ctl, group = KAFKACTL.at(kafka), kafka.group()
     first, second = kafka.topic(), kafka.topic()
     assert [commit(kafka, group, topic, 5) for topic in (first, second)] == [0, 0]

@@ -1,4 +1,4 @@
-"""All that a program asks to show a cluster, one request after the other, in the versions that it chooses."""
+"""All read-only requests that each console or exporter sends to display a cluster, in the API versions that it uses."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from wire.schema import WireStruct
 
 ANY = 1
 PART_OF_IT = {ErrorCode.SECURITY_DISABLED, ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION}
-"""Answers by which programs learn what there is: no access control, and no group of the newer protocol."""
+"""Expected errors, by which a tool detects that there is no authorizer or that a group is a classic group."""
 
 
 def questions(kafka: Kafka, topic: Topic, group: str) -> dict[str, dict[str, Any]]:
-    """API -> the fields of a request that reads, and changes nothing."""
+    """Return the fields of a read-only request for each API, keyed by API name."""
     place = {"topic": topic.name, "topic_id": topic.id}
     broker = str(min(kafka.nodes))
     resources = [
@@ -61,10 +61,12 @@ def questions(kafka: Kafka, topic: Topic, group: str) -> dict[str, dict[str, Any
     }
 
 
-@case(MetadataRequest, versions="latest", feature="consoles and exporters", why="the sources of each program")
+@case(
+    MetadataRequest, versions="latest", feature="consoles and exporters", why="The source code of each tool"
+)
 @pytest.mark.parametrize("tool", TOOLS, ids=[tool.name.replace(" ", "-") for tool in TOOLS])
 def test_no_request_fails(kafka: Kafka, tool: Tool) -> None:
-    """Each question that a program asks to show topics, groups and brokers is answered without an error."""
+    """Every request that the tool sends to display topics, groups and brokers succeeds, apart from feature probes."""
     topic, group = kafka.topic(), kafka.group()
     kafka.produce(topic, b"a")
     assert commit(kafka, group, topic) == 0
@@ -72,7 +74,7 @@ def test_no_request_fails(kafka: Kafka, tool: Tool) -> None:
     declared = {api_name(request): request for request in all_requests()}
     for api, fields in questions(kafka, topic, group).items():
         if api in tool.newest and kafka.announces(declared[api]):
-            # A broker tells its own settings alone.
+            # A broker describes only its own configs.
             broker = min(kafka.nodes) if api == "DescribeConfigs" else None
             answer = client.ask(make(declared[api], fields), to=broker)
             errors = {ErrorCode(code) for code in codes(answer)} - PART_OF_IT
@@ -80,7 +82,7 @@ def test_no_request_fails(kafka: Kafka, tool: Tool) -> None:
 
 
 def codes(answer: Any) -> Iterator[int]:
-    """All error codes in it, however deep."""
+    """Yield the error codes at every level of a response."""
     for field in answer._group.fields:
         value = getattr(answer, field.name)
         if field.name == "error_code":

@@ -1,4 +1,4 @@
-"""AddPartitionsToTxn: all partitions of a request become part of the transaction, or none."""
+"""AddPartitionsToTxn, which adds either all partitions of a request to the transaction or none."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ VERIFY = "KIP-890; TransactionCoordinator.handleVerifyPartitionsInTransaction"
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_partitions_are_added(kafka: Kafka) -> None:
-    """Each partition is answered with 0, the transaction is open, and has these partitions."""
+    """AddPartitionsToTxn succeeds for each partition and starts a transaction that contains those partitions."""
     topic, other, producer = kafka.topic(partitions=3), kafka.topic(), transactional(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [0, 2], other.name: [0]})))
     assert codes == {(topic.name, 0): 0, (topic.name, 2): 0, (other.name, 0): 0}
@@ -30,7 +30,7 @@ def test_partitions_are_added(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_more_partitions(kafka: Kafka) -> None:
-    """Further partitions join the open transaction, whose start time stays."""
+    """Adding more partitions to an open transaction does not change its start time."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     kafka.ask(producer.adding({topic.name: [0]}))
     began = producer.described().transaction_start_time_ms
@@ -42,7 +42,7 @@ def test_more_partitions(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_the_same_partitions_again(kafka: Kafka) -> None:
-    """Partitions that are part of it already are answered with 0."""
+    """Adding a partition that is already in the transaction succeeds."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     kafka.ask(producer.adding({topic.name: [0]}))
     assert added(kafka.ask(producer.adding({topic.name: [0]}))) == {(topic.name, 0): 0}
@@ -51,7 +51,7 @@ def test_the_same_partitions_again(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition that a request names twice is added once and answered twice."""
+    """A partition that appears twice in the request is added once and gets two results."""
     topic, producer = kafka.topic(), transactional(kafka)
     answer = kafka.ask(producer.adding({topic.name: [0, 0]}))
     rows = answer.results_by_topic_v3_and_below or answer.results_by_transaction[0].topic_results
@@ -61,7 +61,7 @@ def test_a_partition_named_twice(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_an_unknown_topic(kafka: Kafka) -> None:
-    """With an unknown topic nothing is added: UNKNOWN_TOPIC_OR_PARTITION for it, OPERATION_NOT_ATTEMPTED for the others."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION, the others return OPERATION_NOT_ATTEMPTED, and none is added."""
     topic, producer, absent = kafka.topic(), transactional(kafka), kafka.name("absent")
     codes = added(kafka.ask(producer.adding({topic.name: [0], absent: [0]})))
     assert codes == {
@@ -73,7 +73,7 @@ def test_an_unknown_topic(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_an_unknown_partition(kafka: Kafka) -> None:
-    """A partition that a topic does not have answers UNKNOWN_TOPIC_OR_PARTITION, the others OPERATION_NOT_ATTEMPTED."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION, and the others return OPERATION_NOT_ATTEMPTED."""
     topic, producer = kafka.topic(), transactional(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [1, 0, -1]})))
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -86,7 +86,7 @@ def test_an_unknown_partition(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_unknown_partitions_leave_the_open_transaction(kafka: Kafka) -> None:
-    """An unknown partition does not touch what the open transaction has already."""
+    """A request with an unknown partition does not affect the open transaction."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert added(kafka.ask(producer.adding({topic.name: [7]}))) == {
@@ -98,7 +98,7 @@ def test_unknown_partitions_leave_the_open_transaction(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_an_unknown_transactional_id(kafka: Kafka) -> None:
-    """A transactional id that nobody initialized answers INVALID_PRODUCER_ID_MAPPING."""
+    """An uninitialized transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     topic, producer = kafka.topic(), idempotent(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [0]}, transactional_id=kafka.transactional_id())))
     assert codes == {(topic.name, 0): ErrorCode.INVALID_PRODUCER_ID_MAPPING}
@@ -106,7 +106,7 @@ def test_an_unknown_transactional_id(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_another_producer_id(kafka: Kafka) -> None:
-    """A producer id that is not that of the transactional id answers INVALID_PRODUCER_ID_MAPPING, whatever the epoch."""
+    """A producer ID that does not belong to the transactional ID returns INVALID_PRODUCER_ID_MAPPING for any epoch."""
     topic, producer, other = kafka.topic(), transactional(kafka), idempotent(kafka)
     for epoch in (0, 9):
         request = producer.adding({topic.name: [0]}, producer_id=other.id, producer_epoch=epoch)
@@ -115,7 +115,7 @@ def test_another_producer_id(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
 def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
-    """An epoch above the present one answers PRODUCER_FENCED too, below v2 INVALID_PRODUCER_EPOCH."""
+    """An epoch above the current one returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     topic, producer = kafka.topic(), transactional(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [0]}, producer_epoch=1)))
     code = ErrorCode.PRODUCER_FENCED if version >= 2 else ErrorCode.INVALID_PRODUCER_EPOCH
@@ -124,7 +124,7 @@ def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_an_empty_transactional_id(kafka: Kafka) -> None:
-    """An empty transactional id answers INVALID_REQUEST for each partition."""
+    """An empty transactional ID returns INVALID_REQUEST for each partition."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [0, 1]}, transactional_id="")))
     assert codes == {(topic.name, 0): ErrorCode.INVALID_REQUEST, (topic.name, 1): ErrorCode.INVALID_REQUEST}
@@ -132,7 +132,7 @@ def test_an_empty_transactional_id(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_topics_go_before_the_transactional_id(kafka: Kafka) -> None:
-    """With an unknown topic and an unknown transactional id, the topic is told: UNKNOWN_TOPIC_OR_PARTITION."""
+    """UNKNOWN_TOPIC_OR_PARTITION takes precedence over the error for an uninitialized transactional ID."""
     producer, absent = idempotent(kafka), kafka.name("absent")
     codes = added(kafka.ask(producer.adding({absent: [0]}, transactional_id=kafka.transactional_id())))
     assert codes == {(absent, 0): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
@@ -140,7 +140,7 @@ def test_topics_go_before_the_transactional_id(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_no_partitions(kafka: Kafka) -> None:
-    """A request without topics is answered without topics, and opens a transaction all the same."""
+    """A request with no topics gets a response with no topics and still starts a transaction."""
     producer = transactional(kafka)
     assert added(kafka.ask(producer.adding({}))) == {}
     row = producer.described()
@@ -149,7 +149,7 @@ def test_no_partitions(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_internal_topics(kafka: Kafka) -> None:
-    """A client may not add a partition of an internal topic: TOPIC_AUTHORIZATION_FAILED."""
+    """A client that adds a partition of an internal topic gets TOPIC_AUTHORIZATION_FAILED."""
     producer = transactional(kafka)
     codes = added(kafka.ask(producer.adding({"__transaction_state": [0]})))
     assert codes == {("__transaction_state", 0): ErrorCode.TOPIC_AUTHORIZATION_FAILED}
@@ -158,7 +158,7 @@ def test_internal_topics(kafka: Kafka) -> None:
 @case(AddPartitionsToTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_the_next_transaction_begins_empty(kafka: Kafka, committed: bool) -> None:
-    """After the end a new transaction has only the partitions that are added to it."""
+    """After a commit or abort, the next transaction contains only the partitions that are added to it."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.write(topic, b"a")
     (producer.commit if committed else producer.abort)()
@@ -167,7 +167,7 @@ def test_the_next_transaction_begins_empty(kafka: Kafka, committed: bool) -> Non
     assert (row.transaction_state, list(row.topics[0].partitions)) == ("Ongoing", [1])
 
 
-# --- between brokers
+# --- broker-to-broker requests (v4+)
 
 
 @case(
@@ -178,7 +178,7 @@ def test_the_next_transaction_begins_empty(kafka: Kafka, committed: bool) -> Non
     also=TRANSACTION_APIS,
 )
 def test_several_transactions(kafka: Kafka) -> None:
-    """Several transactions in one request are answered each by itself, also where one fails."""
+    """From v4, each transaction in the request gets its own result, and an error for one does not affect the others."""
     topic, one, two, stranger = kafka.topic(), transactional(kafka), transactional(kafka), idempotent(kafka)
     request = one.adding({topic.name: [0]})
     unknown = kafka.transactional_id()
@@ -203,7 +203,7 @@ def test_several_transactions(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="4-5", feature="transactions", why=VERIFY, also=TRANSACTION_APIS)
 def test_verifying(kafka: Kafka) -> None:
-    """verify_only answers 0 for partitions of the transaction, TRANSACTION_ABORTABLE for others, and adds nothing."""
+    """verify_only succeeds for partitions in the transaction, returns TRANSACTION_ABORTABLE for others, and adds none."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.add(topic, 0)
     codes = added(kafka.ask(producer.adding({topic.name: [0, 1]}, verify_only=True)))
@@ -213,7 +213,7 @@ def test_verifying(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="4-5", feature="transactions", why=VERIFY, also=TRANSACTION_APIS)
 def test_verifying_without_a_transaction(kafka: Kafka) -> None:
-    """verify_only without an open transaction answers TRANSACTION_ABORTABLE and opens none."""
+    """Without an open transaction, verify_only returns TRANSACTION_ABORTABLE and does not start one."""
     topic, producer = kafka.topic(), transactional(kafka)
     codes = added(kafka.ask(producer.adding({topic.name: [0]}, verify_only=True)))
     assert codes == {(topic.name, 0): ErrorCode.TRANSACTION_ABORTABLE}
@@ -222,8 +222,9 @@ def test_verifying_without_a_transaction(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="4-5", feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_verifying_an_unknown_partition(kafka: Kafka) -> None:
-    """With an unknown partition verify_only asks for none, whoever the producer is: UNKNOWN_TOPIC_OR_PARTITION for it,
-    OPERATION_NOT_ATTEMPTED for the others."""
+    """With verify_only, an unknown partition returns UNKNOWN_TOPIC_OR_PARTITION and the others return
+    OPERATION_NOT_ATTEMPTED, even if the producer ID is wrong.
+    """
     topic, producer, other = kafka.topic(), transactional(kafka), idempotent(kafka)
     producer.add(topic)
     for changed in ({}, {"producer_id": other.id}):
@@ -235,7 +236,7 @@ def test_verifying_an_unknown_partition(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="4-5", feature="transactions", why=VERIFY, also=TRANSACTION_APIS)
 def test_verifying_somebody_else(kafka: Kafka) -> None:
-    """verify_only checks producer id and epoch first: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED."""
+    """verify_only returns INVALID_PRODUCER_ID_MAPPING for a wrong producer ID and PRODUCER_FENCED for a wrong epoch."""
     topic, producer, other = kafka.topic(), transactional(kafka), idempotent(kafka)
     producer.add(topic)
     request = producer.adding({topic.name: [0]}, True, producer_id=other.id)

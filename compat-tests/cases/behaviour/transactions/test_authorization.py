@@ -1,4 +1,4 @@
-"""Rights on transactional ids: WRITE to use one, DESCRIBE to see it."""
+"""ACLs on transactional IDs: using one requires WRITE, and describing or listing it requires DESCRIBE."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TRANSACTIONAL_ID, LITERAL, ALL, DENY = 5, 3, 2, 2
 
 @contextmanager
 def denied(kafka: Kafka, key: str) -> Iterator[Kafka]:
-    """alice, who may do nothing with this transactional id, from when the broker knows that."""
+    """Deny alice all operations on the transactional ID, and yield her client once the ACL is in effect."""
     pattern = {"principal": "User:alice", "host": "*", "operation": ALL, "permission_type": DENY}
     rule = AclCreation(
         resource_type=TRANSACTIONAL_ID, resource_name=key, resource_pattern_type=LITERAL, **pattern
@@ -62,13 +62,13 @@ def denied(kafka: Kafka, key: str) -> Iterator[Kafka]:
 
 
 def as_alice(alice: Kafka, producer: Producer) -> Producer:
-    """The same producer id and epoch, used by alice."""
+    """Return a producer with the same IDs and epoch that uses alice's connection."""
     return Producer(alice, producer.id, producer.epoch, producer.transactional_id)
 
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_id(kafka: Kafka) -> None:
-    """Without WRITE on it InitProducerId answers TRANSACTIONAL_ID_AUTHORIZATION_FAILED; the epoch stays."""
+    """An unauthorized InitProducerId returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED and does not bump the epoch."""
     key = kafka.transactional_id()
     with denied(kafka, key) as alice:
         assert init(alice, key).error_code == REFUSED
@@ -77,7 +77,7 @@ def test_no_id(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_another_id_is_allowed(kafka: Kafka) -> None:
-    """The right is looked at for the very id: another one, and none, are free."""
+    """A DENY ACL on one transactional ID does not affect InitProducerId for another transactional ID or for none."""
     key = kafka.transactional_id()
     with denied(kafka, key) as alice:
         assert init(alice, key + "-other").error_code == 0
@@ -86,7 +86,9 @@ def test_another_id_is_allowed(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_partitions(kafka: Kafka) -> None:
-    """AddPartitionsToTxn answers it for each partition, before it looks at topics."""
+    """An unauthorized AddPartitionsToTxn returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED for each partition, even unknown
+    ones.
+    """
     producer, absent = transactional(kafka), kafka.name("absent")
     with denied(kafka, producer.transactional_id or "") as alice:
         request = producer.adding({absent: [0, 1]})
@@ -95,7 +97,7 @@ def test_no_partitions(kafka: Kafka) -> None:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_group(kafka: Kafka) -> None:
-    """AddOffsetsToTxn answers it."""
+    """An unauthorized AddOffsetsToTxn returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
     producer, group = transactional(kafka), kafka.group()
     with denied(kafka, producer.transactional_id or "") as alice:
         assert as_alice(alice, producer).add_offsets(group) == REFUSED
@@ -103,7 +105,7 @@ def test_no_group(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_offsets(kafka: Kafka) -> None:
-    """TxnOffsetCommit answers it for each partition, also once the group was added."""
+    """An unauthorized TxnOffsetCommit returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED, even after the group was added."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     with denied(kafka, producer.transactional_id or "") as alice:
@@ -112,7 +114,7 @@ def test_no_offsets(kafka: Kafka) -> None:
 
 @case(EndTxnRequest, feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_end(kafka: Kafka) -> None:
-    """EndTxn answers it, and the transaction stays open."""
+    """An unauthorized EndTxn returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED, and the transaction stays open."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     with denied(kafka, producer.transactional_id or "") as alice:
@@ -122,7 +124,7 @@ def test_no_end(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_records(kafka: Kafka) -> None:
-    """A transactional batch answers it, also for a partition that was added, and is not stored."""
+    """An unauthorized transactional Produce returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED and appends nothing."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add(topic)
     with denied(kafka, producer.transactional_id or "") as alice:
@@ -132,7 +134,7 @@ def test_no_records(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_plain_records_need_no_transactional_id(kafka: Kafka) -> None:
-    """A batch that is not transactional is taken in a request that names the forbidden id."""
+    """A non-transactional batch is accepted even if the request names an unauthorized transactional ID."""
     topic, producer = kafka.topic(), idempotent(kafka)
     key = kafka.transactional_id()
     with denied(kafka, key) as alice:
@@ -141,7 +143,9 @@ def test_plain_records_need_no_transactional_id(kafka: Kafka) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=f"KIP-664; {WHY}", also=ALSO, needs=NEEDS)
 def test_no_description(kafka: Kafka) -> None:
-    """DescribeTransactions answers it, for an id that exists as for one that does not, and tells nothing else."""
+    """An unauthorized DescribeTransactions returns only TRANSACTIONAL_ID_AUTHORIZATION_FAILED, whether or not the ID
+    exists.
+    """
     producer = transactional(kafka)
     for key in (producer.transactional_id or "", kafka.transactional_id()):
         with denied(kafka, key) as alice:
@@ -151,7 +155,7 @@ def test_no_description(kafka: Kafka) -> None:
 
 @case(ListTransactionsRequest, feature="transactions", why=f"KIP-664; {WHY}", also=ALSO, needs=NEEDS)
 def test_not_in_the_list(kafka: Kafka) -> None:
-    """ListTransactions leaves out what one may not describe, without error."""
+    """ListTransactions omits the transactional IDs that the principal cannot describe, without an error."""
     producer, other = transactional(kafka), transactional(kafka)
     with denied(kafka, producer.transactional_id or "") as alice:
         answer = alice.ask(ListTransactionsRequest(producer_id_filters=[producer.id, other.id]))

@@ -1,4 +1,4 @@
-"""The coordinator of transactional ids, and the topic that it keeps them in."""
+"""The transaction coordinator and the __transaction_state topic."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STATE_TOPIC = "__transaction_state"
 
 
 def found(kafka: Kafka, key: str, kind: int = TRANSACTION) -> tuple[int, int]:
-    """(error code, node id) of a FindCoordinator for one key, in any version."""
+    """Send FindCoordinator for one key, in any version, and return (error code, node ID)."""
     answer = kafka.ask(FindCoordinatorRequest(key=key, key_type=kind, coordinator_keys=[key]))
     row = answer.coordinators[0] if kafka.version(FindCoordinatorRequest) >= 4 else answer
     return row.error_code, row.node_id
@@ -27,7 +27,7 @@ def found(kafka: Kafka, key: str, kind: int = TRANSACTION) -> tuple[int, int]:
 
 @case(FindCoordinatorRequest, versions="1+", feature="transactions", why=WHY, also=SERVED)
 def test_the_coordinator_of_a_transactional_id(kafka: Kafka) -> None:
-    """Type 1 finds a broker for a transactional id, used or not, and always the same."""
+    """Key type 1 returns the same coordinator for a transactional ID before and after InitProducerId."""
     key = kafka.transactional_id()
     code, node = found(kafka, key)
     assert code == 0
@@ -38,7 +38,7 @@ def test_the_coordinator_of_a_transactional_id(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="4+", feature="transactions", why="KIP-699", also=SERVED)
 def test_several_transactional_ids(kafka: Kafka) -> None:
-    """Each of several keys is answered; no keys are answered with none."""
+    """From v4, each transactional ID gets its own result. A request with no keys gets a response with no coordinators."""
     keys = [kafka.transactional_id() for _ in range(3)]
     answer = kafka.ask(FindCoordinatorRequest(key_type=TRANSACTION, coordinator_keys=keys))
     assert {row.key: row.error_code for row in answer.coordinators} == dict.fromkeys(keys, 0)
@@ -49,7 +49,7 @@ def test_several_transactional_ids(kafka: Kafka) -> None:
 
 @case(FindCoordinatorRequest, versions="1+", feature="transactions", why=WHY, also=SERVED)
 def test_an_empty_transactional_id(kafka: Kafka) -> None:
-    """An empty transactional id has a coordinator like any other: only InitProducerId refuses it."""
+    """An empty transactional ID has a coordinator, even though InitProducerId rejects it."""
     kafka.transactional_id()
     assert found(kafka, "")[0] == 0
 
@@ -57,13 +57,13 @@ def test_an_empty_transactional_id(kafka: Kafka) -> None:
 @case(FindCoordinatorRequest, versions="1+", feature="transactions", why=WHY)
 @pytest.mark.parametrize("kind", [-1, 3, 127])
 def test_unknown_types(kafka: Kafka, kind: int) -> None:
-    """A type of coordinator that does not exist answers INVALID_REQUEST, and node -1."""
+    """An unknown key type returns INVALID_REQUEST and node ID -1."""
     assert found(kafka, "key", kind) == (ErrorCode.INVALID_REQUEST, -1)
 
 
 @case(MetadataRequest, versions="1+", feature="transactions", why="Topic.isInternal", also=SERVED)
 def test_the_state_topic(kafka: Kafka) -> None:
-    """__transaction_state is internal, and has transaction.state.log.num.partitions partitions."""
+    """__transaction_state is marked as internal and has transaction.state.log.num.partitions partitions."""
     kafka.transactional_id()
     wanted = int(kafka.subject.setting("transaction.state.log.num.partitions") or 50)
 
@@ -85,7 +85,7 @@ def test_the_state_topic(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_clients_do_not_write_to_the_state_topic(kafka: Kafka) -> None:
-    """A client's batch for __transaction_state answers INVALID_TOPIC_EXCEPTION."""
+    """Producing to __transaction_state returns INVALID_TOPIC_EXCEPTION."""
     transactional(kafka)
     (row,) = kafka.ask(MetadataRequest(topics=[MetadataRequestTopic(name=STATE_TOPIC)])).topics
     topic = Topic(STATE_TOPIC, bytes(row.topic_id), len(row.partitions))
@@ -99,7 +99,7 @@ def test_clients_do_not_write_to_the_state_topic(kafka: Kafka) -> None:
     also=SERVED,
 )
 def test_the_state_topic_is_not_made_by_clients(kafka: Kafka) -> None:
-    """Once there is one, CreateTopics of __transaction_state answers TOPIC_ALREADY_EXISTS."""
+    """Once the broker has created __transaction_state, CreateTopics for it returns TOPIC_ALREADY_EXISTS."""
     kafka.transactional_id()
     creation = CreatableTopic(name=STATE_TOPIC, num_partitions=1, replication_factor=1)
     (row,) = kafka.ask(CreateTopicsRequest(topics=[creation], timeout_ms=5000)).topics

@@ -1,4 +1,4 @@
-"""DescribeProducers: what a partition knows of its producers."""
+"""DescribeProducers (KIP-664): the producer state of a partition."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ALSO = (ProduceRequest, InitProducerIdRequest)
 
 
 def ask(kafka: Kafka, name: str, *partitions: int) -> list[tuple[int, int]]:
-    """(partition, error code) of each answered partition."""
+    """Send DescribeProducers for one topic and return its (partition, error code) pairs."""
     answer = kafka.ask(
         DescribeProducersRequest(topics=[TopicRequest(name=name, partition_indexes=list(partitions))])
     )
@@ -27,7 +27,7 @@ def ask(kafka: Kafka, name: str, *partitions: int) -> list[tuple[int, int]]:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_no_producer(kafka: Kafka) -> None:
-    """A partition without idempotent producers has none, plain batches or not."""
+    """A partition with only non-idempotent batches has no active producers."""
     topic = kafka.topic()
     kafka.produce(topic, b"plain")
     assert active_producers(kafka, topic) == {}
@@ -35,7 +35,7 @@ def test_no_producer(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_an_idempotent_producer(kafka: Kafka) -> None:
-    """After a batch its producer is described: epoch, no coordinator (-1), and no open transaction (-1)."""
+    """An idempotent producer is described with its epoch, coordinator_epoch -1 and current_txn_start_offset -1."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", producer_epoch=3)
     state = active_producers(kafka, topic)[producer.id]
@@ -44,7 +44,7 @@ def test_an_idempotent_producer(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_the_last_sequence(kafka: Kafka) -> None:
-    """last_sequence is that of the last record of the last batch, also across the wrap."""
+    """last_sequence is the sequence number of the producer's last record, even if the sequence wraps within the batch."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b", b"c")
     assert active_producers(kafka, topic)[producer.id].last_sequence == 2
@@ -55,7 +55,7 @@ def test_the_last_sequence(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_the_last_timestamp(kafka: Kafka) -> None:
-    """last_timestamp is the largest timestamp of the last batch, not the time of its arrival."""
+    """last_timestamp is the largest timestamp in the producer's last batch, not the time of the append."""
     topic, producer = kafka.topic(), idempotent(kafka)
     when = now_ms() - 100_000
     producer.send(topic, b"a", timestamp_ms=when + 5)
@@ -65,7 +65,7 @@ def test_the_last_timestamp(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_refused_and_repeated_batches_change_nothing(kafka: Kafka) -> None:
-    """Neither a repetition nor a refused batch moves the last sequence."""
+    """Duplicate and rejected batches do not change the producer's last sequence or epoch."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     producer.send(topic, b"b")
@@ -78,7 +78,7 @@ def test_refused_and_repeated_batches_change_nothing(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=ALSO)
 def test_several_producers(kafka: Kafka) -> None:
-    """All producers of a partition are listed, and those of another partition are not."""
+    """The response lists exactly the producers that have written to the requested partition."""
     topic, producers = kafka.topic(partitions=2), [idempotent(kafka) for _ in range(3)]
     for producer in producers[:2]:
         producer.send(topic, b"a")
@@ -89,7 +89,7 @@ def test_several_producers(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=WHY, also=(*ALSO, DeleteRecordsRequest))
 def test_deleted_records_leave_the_producer(kafka: Kafka) -> None:
-    """A producer whose records were all deleted by DeleteRecords is still described."""
+    """A producer is still described after DeleteRecords has deleted all of its records."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     row = DeleteRecordsTopic(
@@ -101,14 +101,14 @@ def test_deleted_records_leave_the_producer(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_unknown_topic(kafka: Kafka) -> None:
-    """Each partition that is asked of a topic that does not exist answers UNKNOWN_TOPIC_OR_PARTITION."""
+    """An unknown topic returns UNKNOWN_TOPIC_OR_PARTITION for each requested partition."""
     code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert ask(kafka, kafka.name("absent"), 0, 3) == [(0, code), (3, code)]
 
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_unknown_partition(kafka: Kafka) -> None:
-    """A partition that the topic does not have answers UNKNOWN_TOPIC_OR_PARTITION, the others their producers."""
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION without affecting the other partitions."""
     topic = kafka.topic(partitions=2)
     code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert ask(kafka, topic.name, 0, 2, 1, -1) == [(0, 0), (2, code), (1, 0), (-1, code)]
@@ -116,7 +116,7 @@ def test_unknown_partition(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_invalid_topic_names(kafka: Kafka) -> None:
-    """A name that no topic can have answers INVALID_TOPIC_EXCEPTION, with a message."""
+    """An invalid topic name returns INVALID_TOPIC_EXCEPTION with an error message."""
     for name in ("", "a b", "..", "x" * 250):
         row = TopicRequest(name=name, partition_indexes=[0])
         partition = kafka.ask(DescribeProducersRequest(topics=[row])).topics[0].partitions[0]
@@ -126,20 +126,20 @@ def test_invalid_topic_names(kafka: Kafka) -> None:
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_empty_questions(kafka: Kafka) -> None:
-    """No topics, and a topic without partitions, answer just that."""
+    """An empty topic list or partition list in the request gets an empty list in the response."""
     assert list(kafka.ask(DescribeProducersRequest(topics=[])).topics) == []
     assert ask(kafka, kafka.topic().name) == []
 
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_a_partition_named_twice(kafka: Kafka) -> None:
-    """A partition that is named twice is answered twice."""
+    """A partition that appears twice in the request gets two results."""
     assert ask(kafka, kafka.topic().name, 0, 0) == [(0, 0), (0, 0)]
 
 
 @case(DescribeProducersRequest, feature="idempotence", why=HANDLER)
 def test_answers_in_the_order_of_the_question(kafka: Kafka) -> None:
-    """Topics and partitions are answered in the order in which they were asked."""
+    """The response lists topics and partitions in request order."""
     topics = [kafka.topic(partitions=3).name, kafka.name("absent"), kafka.topic(partitions=3).name]
     rows = [TopicRequest(name=name, partition_indexes=[2, 0, 1]) for name in topics]
     answer = kafka.ask(DescribeProducersRequest(topics=rows))

@@ -1,4 +1,4 @@
-"""DescribeTransactions and ListTransactions: what an administrator sees of transactional ids."""
+"""DescribeTransactions and ListTransactions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ALSO = (*TRANSACTION_APIS, ListTransactionsRequest)
 
 
 def listed(kafka: Kafka, **filters: object) -> dict[str, tuple[int, str]]:
-    """Transactional id -> (producer id, state) of a ListTransactions."""
+    """Send ListTransactions and return (producer ID, state) for each transactional ID."""
     answer = kafka.ask(ListTransactionsRequest(**filters))
     assert answer.error_code == 0, ErrorCode(answer.error_code)
     return {
@@ -27,7 +27,7 @@ def listed(kafka: Kafka, **filters: object) -> dict[str, tuple[int, str]]:
 
 
 def in_state(kafka: Kafka, state: str) -> Producer:
-    """A producer whose transactional id is Empty, Ongoing, CompleteCommit or CompleteAbort."""
+    """Return a producer whose transaction state is Empty, Ongoing, CompleteCommit or CompleteAbort."""
     producer = transactional(kafka)
     if state != "Empty":
         producer.write(kafka.topic(), b"a")
@@ -42,7 +42,7 @@ states = pytest.mark.parametrize("state", ["Empty", "Ongoing", "CompleteCommit",
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 @states
 def test_a_transactional_id(kafka: Kafka, state: str) -> None:
-    """A transactional id is described with its producer id, epoch and timeout, in each state."""
+    """A transactional ID is described with its state, producer ID, epoch and transaction timeout."""
     producer = in_state(kafka, state)
     row = producer.described()
     assert (row.error_code, row.transaction_state, row.transaction_timeout_ms) == (0, state, 60_000)
@@ -52,7 +52,9 @@ def test_a_transactional_id(kafka: Kafka, state: str) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_the_start_of_a_transaction(kafka: Kafka) -> None:
-    """The start time is -1 before the first transaction, and the time of the first added partition from then on."""
+    """The start time is -1 before the first transaction. It is set when the first partition is added and kept after
+    commit.
+    """
     producer, topic = transactional(kafka), kafka.topic()
     assert producer.described().transaction_start_time_ms == -1
     before = now_ms()
@@ -65,26 +67,28 @@ def test_the_start_of_a_transaction(kafka: Kafka) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_partitions_are_gone_after_the_end(kafka: Kafka) -> None:
-    """After the end no partitions are described."""
+    """A committed transaction is described with no partitions."""
     assert list(in_state(kafka, "CompleteCommit").described().topics) == []
 
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_an_unknown_transactional_id(kafka: Kafka) -> None:
-    """A transactional id that nobody initialized answers TRANSACTIONAL_ID_NOT_FOUND."""
+    """An uninitialized transactional ID returns TRANSACTIONAL_ID_NOT_FOUND."""
     row = describe(kafka, kafka.transactional_id())
     assert (row.error_code, row.transaction_state) == (ErrorCode.TRANSACTIONAL_ID_NOT_FOUND, "")
 
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_an_empty_transactional_id(kafka: Kafka) -> None:
-    """An empty transactional id answers INVALID_REQUEST."""
+    """An empty transactional ID returns INVALID_REQUEST."""
     assert describe(kafka, "").error_code == ErrorCode.INVALID_REQUEST
 
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_several_transactional_ids(kafka: Kafka) -> None:
-    """Several ids are answered in the order of the question, also twice the same; none are answered with none."""
+    """Each transactional ID gets a result in request order, including duplicates. An empty request gets an empty
+    response.
+    """
     one, absent = in_state(kafka, "Empty").transactional_id, kafka.transactional_id()
     answer = kafka.ask(DescribeTransactionsRequest(transactional_ids=[absent, one, one]))
     assert [(row.transactional_id, row.error_code) for row in answer.transaction_states] == [
@@ -101,7 +105,7 @@ def test_several_transactional_ids(kafka: Kafka) -> None:
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 @states
 def test_listed_with_its_state(kafka: Kafka, state: str) -> None:
-    """A transactional id is listed with producer id and state, filtered by producer id or not."""
+    """A transactional ID is listed with its producer ID and state, with or without a producer ID filter."""
     producer = in_state(kafka, state)
     row = (producer.id, state)
     assert listed(kafka)[producer.transactional_id or ""] == row
@@ -110,7 +114,7 @@ def test_listed_with_its_state(kafka: Kafka, state: str) -> None:
 
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 def test_filtered_by_state(kafka: Kafka) -> None:
-    """A state filter gives those in one of its states alone; with a producer filter both must hold."""
+    """state_filters selects transactions in any of the given states, among those that match producer_id_filters."""
     idle, busy = in_state(kafka, "Empty"), in_state(kafka, "Ongoing")
     ids = {"producer_id_filters": [idle.id, busy.id]}
     assert set(listed(kafka, **ids, state_filters=["Ongoing"])) == {busy.transactional_id}
@@ -122,7 +126,9 @@ def test_filtered_by_state(kafka: Kafka) -> None:
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 @pytest.mark.parametrize("name", ["ongoing", "Nonsense", ""])
 def test_unknown_states(kafka: Kafka, name: str) -> None:
-    """A state that does not exist (names are case-sensitive) is named in the answer, without error, and matches nothing."""
+    """An unknown state (names are case-sensitive) matches nothing and is returned in unknown_state_filters, with no
+    error.
+    """
     producer = in_state(kafka, "Empty")
     answer = kafka.ask(ListTransactionsRequest(producer_id_filters=[producer.id], state_filters=[name]))
     assert (answer.error_code, list(answer.unknown_state_filters), list(answer.transaction_states)) == (
@@ -134,7 +140,7 @@ def test_unknown_states(kafka: Kafka, name: str) -> None:
 
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 def test_a_known_state_beside_an_unknown_one(kafka: Kafka) -> None:
-    """An unknown state beside a known one leaves the known one in force."""
+    """Valid states in state_filters still apply if the filter also contains an unknown state."""
     producer = in_state(kafka, "Empty")
     request = ListTransactionsRequest(producer_id_filters=[producer.id], state_filters=["Empty", "Nonsense"])
     answer = kafka.ask(request)
@@ -144,13 +150,13 @@ def test_a_known_state_beside_an_unknown_one(kafka: Kafka) -> None:
 
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 def test_unknown_producer_ids(kafka: Kafka) -> None:
-    """Producer ids that no transactional id has match nothing, without error."""
+    """Unknown producer IDs in producer_id_filters match nothing and are not an error."""
     assert listed(kafka, producer_id_filters=[-1, 2**62]) == {}
 
 
 @case(ListTransactionsRequest, versions="1+", feature="transactions", why="KIP-994", also=ALSO)
 def test_filtered_by_duration(kafka: Kafka) -> None:
-    """A duration filter gives those whose transaction began longer ago; -1 gives all."""
+    """From v1, duration_filter selects transactions that have been running for longer than the value. -1 selects all."""
     producer = in_state(kafka, "Ongoing")
     ids = {"producer_id_filters": [producer.id]}
     assert len(listed(kafka, **ids, duration_filter=-1)) == 1
@@ -160,7 +166,7 @@ def test_filtered_by_duration(kafka: Kafka) -> None:
 
 @case(ListTransactionsRequest, versions="2+", feature="transactions", why="KIP-1152", also=ALSO)
 def test_filtered_by_pattern(kafka: Kafka) -> None:
-    """A pattern must match the whole transactional id; null and an empty pattern give all."""
+    """From v2, transactional_id_pattern must match the entire transactional ID. A null or empty pattern selects all."""
     producer = in_state(kafka, "Empty")
     key = producer.transactional_id or ""
     ids = {"producer_id_filters": [producer.id]}
@@ -173,7 +179,7 @@ def test_filtered_by_pattern(kafka: Kafka) -> None:
 @case(ListTransactionsRequest, versions="2+", feature="transactions", why="KIP-1152; RE2/J", also=ALSO)
 @pytest.mark.parametrize("pattern", ["[", "(a", "*"])
 def test_a_pattern_that_is_none(kafka: Kafka, pattern: str) -> None:
-    """A pattern that is no regular expression answers INVALID_REGULAR_EXPRESSION, and lists nothing."""
+    """An invalid transactional_id_pattern returns INVALID_REGULAR_EXPRESSION and no transactions."""
     answer = kafka.ask(ListTransactionsRequest(transactional_id_pattern=pattern))
     assert answer.error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
     assert list(answer.transaction_states) == []

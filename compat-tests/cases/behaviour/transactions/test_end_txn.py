@@ -1,7 +1,7 @@
-"""EndTxn: commit and abort, and what is answered when it comes again, too late or in the wrong place.
+"""EndTxn: commits, aborts, retries and invalid state transitions.
 
-Up to v4 a retry names the same epoch as the first. From v5 on (KIP-890) each end raises the epoch: the old epoch is a retry
-then, the present one a new end.
+Up to v4, a retry has the same epoch as the original request. From v5 (KIP-890), each commit or abort bumps the epoch,
+so a request with the previous epoch is a retry and one with the current epoch ends a new transaction.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ends = pytest.mark.parametrize("committed", [True, False])
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_the_end(kafka: Kafka, committed: bool) -> None:
-    """EndTxn answers 0; committed records can be read by all, aborted ones by readers of what is uncommitted alone."""
+    """After EndTxn, committed records are visible to all consumers, and aborted records only with read_uncommitted."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", b"b")
     assert producer.end(committed).error_code == 0
@@ -38,7 +38,7 @@ def test_the_end(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="0-4", feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_the_epoch_stays(kafka: Kafka, committed: bool) -> None:
-    """Up to v4 an end leaves the epoch, and the producer goes on with it and its sequences."""
+    """Up to v4, EndTxn does not bump the epoch, and the producer continues with its next sequence number."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", version=11)
     producer.end(committed)
@@ -50,7 +50,7 @@ def test_the_epoch_stays(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 @ends
 def test_the_epoch_is_raised(kafka: Kafka, committed: bool) -> None:
-    """From v5 on an end brings the producer's id and its next epoch, in which sequences begin at 0 again."""
+    """From v5, EndTxn returns the producer ID and a bumped epoch, whose sequence numbers restart at 0."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     answer = producer.end(committed)
@@ -64,7 +64,7 @@ def test_the_epoch_is_raised(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="0-4", feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_the_same_end_again(kafka: Kafka, committed: bool) -> None:
-    """Up to v4 the same end again answers 0 and changes nothing."""
+    """Up to v4, retrying a completed commit or abort succeeds and writes no second marker."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.end(committed)
@@ -78,7 +78,7 @@ def test_the_same_end_again(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="0-4", feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_the_other_end_afterwards(kafka: Kafka, committed: bool) -> None:
-    """Up to v4 an abort of what is committed, and a commit of what is aborted, answer INVALID_TXN_STATE."""
+    """Up to v4, aborting a committed transaction or committing an aborted one returns INVALID_TXN_STATE."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.end(committed)
@@ -89,14 +89,14 @@ def test_the_other_end_afterwards(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="0-4", feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_an_end_without_a_transaction(kafka: Kafka, committed: bool) -> None:
-    """Up to v4 an end right after InitProducerId answers INVALID_TXN_STATE."""
+    """Up to v4, EndTxn directly after InitProducerId returns INVALID_TXN_STATE."""
     assert transactional(kafka).end(committed).error_code == ErrorCode.INVALID_TXN_STATE
 
 
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 @ends
 def test_a_retry_in_the_old_epoch(kafka: Kafka, committed: bool) -> None:
-    """From v5 on the same end in the epoch that it closed is a retry: 0, with the same next epoch."""
+    """From v5, retrying a completed commit or abort with the previous epoch succeeds and returns the same bumped epoch."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.end(committed)
@@ -110,7 +110,7 @@ def test_a_retry_in_the_old_epoch(kafka: Kafka, committed: bool) -> None:
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 @ends
 def test_the_other_end_in_the_old_epoch(kafka: Kafka, committed: bool) -> None:
-    """From v5 on the other end in the epoch that was closed answers INVALID_TXN_STATE."""
+    """From v5, retrying EndTxn with the previous epoch and the opposite result returns INVALID_TXN_STATE."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.end(committed)
@@ -120,7 +120,7 @@ def test_the_other_end_in_the_old_epoch(kafka: Kafka, committed: bool) -> None:
 
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 def test_an_abort_without_a_transaction(kafka: Kafka) -> None:
-    """From v5 on an abort right after InitProducerId answers 0 and raises the epoch."""
+    """From v5, an abort directly after InitProducerId succeeds and bumps the epoch."""
     producer = transactional(kafka)
     answer = producer.end(False)
     assert (answer.error_code, answer.producer_id, answer.producer_epoch) == (0, producer.id, 1)
@@ -129,14 +129,16 @@ def test_an_abort_without_a_transaction(kafka: Kafka) -> None:
 
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 def test_a_commit_without_a_transaction(kafka: Kafka) -> None:
-    """From v5 on too, a commit right after InitProducerId answers INVALID_TXN_STATE."""
+    """From v5, a commit directly after InitProducerId still returns INVALID_TXN_STATE."""
     assert transactional(kafka).end(True).error_code == ErrorCode.INVALID_TXN_STATE
 
 
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 @ends
 def test_a_second_end_in_the_new_epoch(kafka: Kafka, committed: bool) -> None:
-    """From v5 on, in the new epoch, a commit of nothing answers INVALID_TXN_STATE, an abort raises the epoch again."""
+    """From v5, with the bumped epoch and no new transaction, a commit returns INVALID_TXN_STATE and an abort bumps it
+    again.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.commit()
@@ -149,7 +151,7 @@ def test_a_second_end_in_the_new_epoch(kafka: Kafka, committed: bool) -> None:
 
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 def test_many_transactions_in_a_row(kafka: Kafka) -> None:
-    """Each of several transactions has an epoch of its own, and all are read in order."""
+    """From v5, each consecutive transaction has its own epoch, and consumers read the committed records in order."""
     topic, producer = kafka.topic(), transactional(kafka)
     for number in range(5):
         assert producer.epoch == number
@@ -161,7 +163,7 @@ def test_many_transactions_in_a_row(kafka: Kafka) -> None:
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_an_unknown_transactional_id(kafka: Kafka, committed: bool) -> None:
-    """A transactional id that nobody initialized answers INVALID_PRODUCER_ID_MAPPING."""
+    """An uninitialized transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     producer = idempotent(kafka)
     answer = producer.end(committed, transactional_id=kafka.transactional_id())
     assert answer.error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
@@ -170,7 +172,7 @@ def test_an_unknown_transactional_id(kafka: Kafka, committed: bool) -> None:
 
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_another_producer_id(kafka: Kafka) -> None:
-    """A producer id that is not that of the transactional id answers INVALID_PRODUCER_ID_MAPPING, whatever its epoch."""
+    """A producer ID that does not belong to the transactional ID returns INVALID_PRODUCER_ID_MAPPING for any epoch."""
     topic, producer, other = kafka.topic(), transactional(kafka), idempotent(kafka)
     producer.add(topic)
     for epoch in (0, 8):
@@ -180,7 +182,7 @@ def test_another_producer_id(kafka: Kafka) -> None:
 
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
-    """An epoch above the present one answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH."""
+    """An epoch above the current one returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add(topic)
     code = ErrorCode.PRODUCER_FENCED if version >= 2 else ErrorCode.INVALID_PRODUCER_EPOCH
@@ -190,14 +192,14 @@ def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
 
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 def test_an_empty_transactional_id(kafka: Kafka) -> None:
-    """An empty transactional id answers INVALID_REQUEST."""
+    """An empty transactional ID returns INVALID_REQUEST."""
     assert transactional(kafka).end(True, transactional_id="").error_code == ErrorCode.INVALID_REQUEST
 
 
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_a_transaction_without_partitions(kafka: Kafka, committed: bool) -> None:
-    """A transaction that was opened by an AddPartitionsToTxn without partitions can be ended."""
+    """A transaction that was started by AddPartitionsToTxn with no partitions can be committed or aborted."""
     producer = transactional(kafka)
     kafka.ask(producer.adding({}), 3)
     assert producer.end(committed).error_code == 0
@@ -207,7 +209,7 @@ def test_a_transaction_without_partitions(kafka: Kafka, committed: bool) -> None
 @case(EndTxnRequest, feature="transactions", why=COORDINATOR, also=TRANSACTION_APIS)
 @ends
 def test_a_partition_that_was_added_and_not_written(kafka: Kafka, committed: bool) -> None:
-    """A partition without records gets its marker like the others: its end moves by one."""
+    """A partition that was added to the transaction gets a marker even if it received no records."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.write(topic, b"a")
     producer.add(topic, 1)

@@ -1,4 +1,4 @@
-"""Longer stories of transactions: one right behind the other, many partitions, and what is deleted in the middle."""
+"""Multi-step transaction scenarios: back-to-back transactions, many partitions, deletions and error recovery."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ BUSY = ErrorCode.CONCURRENT_TRANSACTIONS
 
 @case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_the_next_transaction_at_once(kafka: Kafka) -> None:
-    """Right behind an end, AddPartitionsToTxn answers 0, or CONCURRENT_TRANSACTIONS until the markers are written."""
+    """Directly after EndTxn, AddPartitionsToTxn succeeds or returns CONCURRENT_TRANSACTIONS until the markers are
+    written.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     for number in range(4):
         codes: set[int] = set()
@@ -51,7 +53,9 @@ def test_the_next_transaction_at_once(kafka: Kafka) -> None:
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_new_start_at_once(kafka: Kafka, committed: bool) -> None:
-    """Right behind an end, InitProducerId answers 0, or CONCURRENT_TRANSACTIONS for a moment; the end holds."""
+    """Directly after EndTxn, InitProducerId succeeds or briefly returns CONCURRENT_TRANSACTIONS. The outcome is
+    unchanged.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert producer.end(committed).error_code == 0
@@ -62,7 +66,7 @@ def test_a_new_start_at_once(kafka: Kafka, committed: bool) -> None:
 
 @case(EndTxnRequest, versions="0-4", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_the_same_end_at_once(kafka: Kafka) -> None:
-    """Up to v4 the same end right behind the first answers 0, or CONCURRENT_TRANSACTIONS until the markers are written."""
+    """Up to v4, an immediate retry of a commit succeeds or returns CONCURRENT_TRANSACTIONS until the markers are written."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     codes = {producer.end(True).error_code for _ in range(5)}
@@ -73,7 +77,7 @@ def test_the_same_end_at_once(kafka: Kafka) -> None:
 
 @case(EndTxnRequest, feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_many_partitions(kafka: Kafka) -> None:
-    """A transaction over many partitions of two topics ends in all of them."""
+    """A commit writes a marker to every partition of a transaction that spans 24 partitions of two topics."""
     topics = [kafka.topic(partitions=12), kafka.topic(partitions=12)]
     producer = transactional(kafka)
     request = producer.adding({topic.name: list(range(12)) for topic in topics})
@@ -90,7 +94,7 @@ def test_many_partitions(kafka: Kafka) -> None:
 @case(EndTxnRequest, feature="transactions", why=MARKERS, also=(*TRANSACTION_APIS, DeleteTopicsRequest))
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_topic_that_is_deleted_in_the_middle(kafka: Kafka, committed: bool) -> None:
-    """A topic that is deleted while the transaction is open does not hold up its end in the others."""
+    """A transaction can still be committed or aborted after one of its topics is deleted."""
     kept, deleted, producer = kafka.topic(), kafka.topic(), transactional(kafka)
     producer.write(kept, b"a")
     producer.write(deleted, b"b")
@@ -110,7 +114,7 @@ def test_a_topic_that_is_deleted_in_the_middle(kafka: Kafka, committed: bool) ->
     also=(*TRANSACTION_APIS, DeleteRecordsRequest),
 )
 def test_deleted_beginnings_of_aborted_transactions(kafka: Kafka) -> None:
-    """After DeleteRecords cut into an aborted transaction, what is left of it is still marked as aborted."""
+    """After DeleteRecords removes the start of an aborted transaction, Fetch still reports the rest as aborted."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.write(topic, b"b")
@@ -127,7 +131,9 @@ def test_deleted_beginnings_of_aborted_transactions(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why="KIP-98", also=TRANSACTION_APIS)
 def test_a_thing_of_each_kind(kafka: Kafka) -> None:
-    """Plain, idempotent, committed and aborted batches, compressed or not, in one partition: a consumer reads what holds."""
+    """With interleaved transactional and non-transactional batches in several codecs, read_committed omits only the
+    aborted records.
+    """
     topic, good, bad = kafka.topic(), transactional(kafka), transactional(kafka)
     kafka.produce(topic, b"1")
     bad.write(topic, b"x", codec=Codec.LZ4)
@@ -143,11 +149,11 @@ def test_a_thing_of_each_kind(kafka: Kafka) -> None:
     EndTxnRequest,
     versions=f"0-{LAST_PLAIN_END}",
     feature="transactions",
-    why="KIP-98: a client from before KIP-890, to the letter",
+    why="KIP-98: clients that predate KIP-890",
     also=TRANSACTION_APIS,
 )
 def test_a_client_of_old_transactions(kafka: Kafka) -> None:
-    """Add, Produce up to v11 and EndTxn up to v4: one epoch and one run of sequences over many transactions."""
+    """With Produce up to v11 and EndTxn up to v4, the epoch stays the same and sequences continue across transactions."""
     topic, producer = kafka.topic(), transactional(kafka)
     for number in range(4):
         assert producer.write(topic, b"%d" % number, version=LAST_EXPLICIT_PRODUCE) == 2 * number
@@ -159,7 +165,7 @@ def test_a_client_of_old_transactions(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="3-5", feature="transactions", why="KIP-360", also=TRANSACTION_APIS)
 def test_a_client_that_recovers(kafka: Kafka) -> None:
-    """After an error a client aborts, raises its epoch, and starts its sequences anew."""
+    """After a sequence error, a producer can abort, bump its epoch with InitProducerId and restart its sequences at 0."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert producer.send(topic, b"x", sequence=9).error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER

@@ -1,4 +1,4 @@
-"""InitProducerId with a transactional id: the id is kept, the epoch goes up, and whoever had the epoch before is fenced."""
+"""InitProducerId with a transactional ID, which keeps the producer ID, bumps the epoch and fences older epochs."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from wire.messages.produce import ProduceRequest
 
 HANDLER = "KIP-98; TransactionCoordinator.handleInitProducerId"
 EXPECTED = "KIP-360; TransactionMetadata.prepareIncrementProducerEpoch"
-SERVED = (AddPartitionsToTxnRequest,)  # a broker without transactions has no transactional ids
+SERVED = (AddPartitionsToTxnRequest,)  # advertised only by brokers that support transactions
 
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=SERVED)
 def test_a_new_transactional_id(kafka: Kafka) -> None:
-    """A transactional id that is used for the first time gets a producer id and epoch 0."""
+    """A new transactional ID gets a producer ID and epoch 0."""
     answer = init(kafka, kafka.transactional_id())
     assert (answer.error_code, answer.producer_epoch) == (0, 0)
     assert answer.producer_id >= 0
@@ -37,7 +37,7 @@ def test_a_new_transactional_id(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=SERVED)
 def test_the_same_id_again(kafka: Kafka) -> None:
-    """Each further InitProducerId of a transactional id keeps the producer id and raises the epoch by one."""
+    """Each further InitProducerId for a transactional ID keeps the producer ID and increases the epoch by 1."""
     key = kafka.transactional_id()
     answers = [init(kafka, key) for _ in range(4)]
     assert [each.producer_epoch for each in answers] == [0, 1, 2, 3]
@@ -46,7 +46,7 @@ def test_the_same_id_again(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=SERVED)
 def test_ids_apart(kafka: Kafka) -> None:
-    """Two transactional ids, and one that differs by case alone, have different producer ids."""
+    """Different transactional IDs get different producer IDs, even if they differ only in case."""
     key = kafka.transactional_id()
     ids = {init(kafka, name).producer_id for name in (key, key.upper(), key + "2")}
     assert len(ids) == 3
@@ -61,7 +61,7 @@ def test_ids_apart(kafka: Kafka) -> None:
 )
 @pytest.mark.parametrize("timeout_ms", [0, -1, -(2**31)])
 def test_a_timeout_that_is_none(kafka: Kafka, timeout_ms: int) -> None:
-    """A transaction timeout of 0 or below answers INVALID_TRANSACTION_TIMEOUT."""
+    """A transaction timeout of 0 or less returns INVALID_TRANSACTION_TIMEOUT."""
     answer = init(kafka, kafka.transactional_id(), timeout_ms=timeout_ms)
     assert answer.error_code == ErrorCode.INVALID_TRANSACTION_TIMEOUT
     assert (answer.producer_id, answer.producer_epoch) == (-1, -1)
@@ -75,7 +75,7 @@ def test_a_timeout_that_is_none(kafka: Kafka, timeout_ms: int) -> None:
     also=SERVED,
 )
 def test_the_longest_timeout(kafka: Kafka) -> None:
-    """A timeout of transaction.max.timeout.ms is taken, one more answers INVALID_TRANSACTION_TIMEOUT."""
+    """A timeout equal to transaction.max.timeout.ms is accepted, and a larger one returns INVALID_TRANSACTION_TIMEOUT."""
     key, longest = (
         kafka.transactional_id(),
         int(kafka.subject.setting("transaction.max.timeout.ms") or 900_000),
@@ -86,7 +86,7 @@ def test_the_longest_timeout(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="latest", feature="transactions", why=HANDLER, also=SERVED)
 def test_a_refused_timeout_fences_nobody(kafka: Kafka) -> None:
-    """A request that is refused for its timeout does not raise the epoch."""
+    """A request that is rejected for its transaction timeout does not bump the epoch."""
     key = kafka.transactional_id()
     init(kafka, key)
     init(kafka, key, timeout_ms=0)
@@ -95,7 +95,7 @@ def test_a_refused_timeout_fences_nobody(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=SERVED)
 def test_an_empty_id_goes_before_the_timeout(kafka: Kafka) -> None:
-    """An empty transactional id with a timeout that is none answers INVALID_REQUEST."""
+    """INVALID_REQUEST for an empty transactional ID takes precedence over INVALID_TRANSACTION_TIMEOUT."""
     assert init(kafka, "", timeout_ms=0).error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -107,7 +107,7 @@ def test_an_empty_id_goes_before_the_timeout(kafka: Kafka) -> None:
     also=(*SERVED, DescribeTransactionsRequest),
 )
 def test_the_timeout_of_the_last_one_holds(kafka: Kafka) -> None:
-    """Each InitProducerId sets the timeout anew."""
+    """Each InitProducerId replaces the stored transaction timeout."""
     key = kafka.transactional_id()
     init(kafka, key, timeout_ms=12_345)
     assert describe(kafka, key).transaction_timeout_ms == 12_345
@@ -120,7 +120,7 @@ def test_the_timeout_of_the_last_one_holds(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_an_open_transaction_is_aborted_first(kafka: Kafka) -> None:
-    """InitProducerId aborts an open transaction: CONCURRENT_TRANSACTIONS, and asked again an epoch two higher."""
+    """InitProducerId aborts an open transaction and returns CONCURRENT_TRANSACTIONS. A retry gets the old epoch plus 2."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     answer = init(kafka, producer.transactional_id)
@@ -135,7 +135,7 @@ def test_an_open_transaction_is_aborted_first(kafka: Kafka) -> None:
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_after_the_end_the_epoch_goes_on(kafka: Kafka, committed: bool) -> None:
-    """After a transaction that ended, InitProducerId gives the next epoch at once."""
+    """After a completed commit or abort, InitProducerId returns the next epoch immediately."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     (producer.commit if committed else producer.abort)()
@@ -145,13 +145,13 @@ def test_after_the_end_the_epoch_goes_on(kafka: Kafka, committed: bool) -> None:
 
 
 def fenced(version: int, first_own_code: int) -> int:
-    """The code for a producer that was fenced, from the version on that knows it."""
+    """Return the fencing error for `version`, given the API's first version that has PRODUCER_FENCED."""
     return ErrorCode.PRODUCER_FENCED if version >= first_own_code else ErrorCode.INVALID_PRODUCER_EPOCH
 
 
 @case(AddPartitionsToTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
 def test_a_fenced_producer_adds_no_partition(kafka: Kafka, version: int) -> None:
-    """AddPartitionsToTxn in the epoch before answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH."""
+    """AddPartitionsToTxn with a fenced epoch returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     topic, old = kafka.topic(), transactional(kafka)
     old.again()
     codes = added(kafka.ask(old.adding({topic.name: [0]})))
@@ -161,7 +161,7 @@ def test_a_fenced_producer_adds_no_partition(kafka: Kafka, version: int) -> None
 @case(EndTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_fenced_producer_ends_no_transaction(kafka: Kafka, version: int, committed: bool) -> None:
-    """EndTxn in the epoch before answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH; the open transaction stays."""
+    """EndTxn with a fenced epoch returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2, and ends no transaction."""
     topic, old = kafka.topic(), transactional(kafka)
     new = old.again()
     new.write(topic, b"a")
@@ -171,7 +171,7 @@ def test_a_fenced_producer_ends_no_transaction(kafka: Kafka, version: int, commi
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why="KIP-588", also=TRANSACTION_APIS)
 def test_a_fenced_producer_adds_no_offsets(kafka: Kafka, version: int) -> None:
-    """AddOffsetsToTxn in the epoch before answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH."""
+    """AddOffsetsToTxn with a fenced epoch returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     old = transactional(kafka)
     old.again()
     assert old.add_offsets(kafka.group()) == fenced(version, 2)
@@ -185,7 +185,7 @@ def test_a_fenced_producer_adds_no_offsets(kafka: Kafka, version: int) -> None:
     also=TRANSACTION_APIS,
 )
 def test_a_fenced_producer_writes_nothing(kafka: Kafka) -> None:
-    """A batch in the epoch before answers INVALID_PRODUCER_EPOCH, before and after the new epoch wrote something itself."""
+    """Produce with a fenced epoch returns INVALID_PRODUCER_EPOCH, even before the new epoch has written to the partition."""
     topic, old = kafka.topic(), transactional(kafka)
     new = old.again()
     assert old.send(topic, b"x").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
@@ -198,11 +198,11 @@ def test_a_fenced_producer_writes_nothing(kafka: Kafka) -> None:
     ProduceRequest,
     versions="3+",
     feature="transactions",
-    why="KIP-98: the fence is a marker",
+    why="KIP-98: the abort marker fences the old epoch",
     also=TRANSACTION_APIS,
 )
 def test_a_zombie_in_the_middle_of_its_transaction(kafka: Kafka) -> None:
-    """A producer that is fenced in the middle of its transaction can neither write on nor commit."""
+    """A producer that is fenced during a transaction can neither produce nor commit, and its records are aborted."""
     topic, old = kafka.topic(), transactional(kafka)
     old.write(topic, b"a")
     old.again()
@@ -211,12 +211,12 @@ def test_a_zombie_in_the_middle_of_its_transaction(kafka: Kafka) -> None:
     assert committed_values(kafka, topic) == []
 
 
-# --- an epoch raised by its owner
+# --- epoch bumps by the current producer (KIP-360)
 
 
 @case(InitProducerIdRequest, versions="3-5", feature="transactions", why=EXPECTED, also=SERVED)
 def test_the_owner_raises_its_epoch(kafka: Kafka) -> None:
-    """Naming the producer id and epoch that one has raises the epoch by one."""
+    """InitProducerId with the current producer ID and epoch increases the epoch by 1."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     answer = init(kafka, key, first.producer_id, first.producer_epoch)
@@ -231,7 +231,7 @@ def test_the_owner_raises_its_epoch(kafka: Kafka) -> None:
     also=SERVED,
 )
 def test_the_owner_asks_again(kafka: Kafka) -> None:
-    """The same request again, as after a lost answer, gives the same epoch and not the next."""
+    """Retrying an epoch bump, as after a lost response, returns the same new epoch without bumping it again."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     answers = [init(kafka, key, first.producer_id, 0) for _ in range(3)]
@@ -240,7 +240,7 @@ def test_the_owner_asks_again(kafka: Kafka) -> None:
 
 @case(InitProducerIdRequest, versions="3-5", feature="transactions", why="KIP-360, KIP-588", also=SERVED)
 def test_an_owner_two_epochs_behind(kafka: Kafka, version: int) -> None:
-    """An epoch before the last one is fenced: PRODUCER_FENCED, in v3 INVALID_PRODUCER_EPOCH."""
+    """An epoch older than the previous one returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in v3."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     init(kafka, key, first.producer_id, 0)
@@ -252,7 +252,7 @@ def test_an_owner_two_epochs_behind(kafka: Kafka, version: int) -> None:
 
 @case(InitProducerIdRequest, versions="3-5", feature="transactions", why="KIP-360, KIP-588", also=SERVED)
 def test_an_owner_that_somebody_else_fenced(kafka: Kafka, version: int) -> None:
-    """After another producer took over without naming an epoch, the one before is fenced, and is not taken for a retry."""
+    """After another producer initializes the transactional ID, the previous epoch is fenced and not treated as a retry."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     init(kafka, key)
@@ -261,7 +261,7 @@ def test_an_owner_that_somebody_else_fenced(kafka: Kafka, version: int) -> None:
 
 @case(InitProducerIdRequest, versions="3-5", feature="transactions", why="KIP-360, KIP-588", also=SERVED)
 def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
-    """An epoch above the present one answers PRODUCER_FENCED, in v3 INVALID_PRODUCER_EPOCH."""
+    """An epoch above the current one returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in v3."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     assert init(kafka, key, first.producer_id, 1).error_code == fenced(version, 4)
@@ -275,7 +275,9 @@ def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
     also=SERVED,
 )
 def test_the_id_of_another_producer(kafka: Kafka, version: int) -> None:
-    """Another producer id than that of the transactional id answers PRODUCER_FENCED, in v3 INVALID_PRODUCER_EPOCH."""
+    """A producer ID that does not belong to the transactional ID returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in
+    v3.
+    """
     key = kafka.transactional_id()
     first = init(kafka, key)
     assert init(kafka, key, first.producer_id + 1_000_000, 0).error_code == fenced(version, 4)
@@ -290,7 +292,7 @@ def test_the_id_of_another_producer(kafka: Kafka, version: int) -> None:
     also=SERVED,
 )
 def test_an_id_for_a_transactional_id_that_is_new(kafka: Kafka) -> None:
-    """Where the transactional id is not known, the named id and epoch are not looked at: a new id at epoch 0."""
+    """For a new transactional ID, the broker ignores the request's producer ID and epoch and assigns a new ID at epoch 0."""
     answer = init(kafka, kafka.transactional_id(), 2**50, 17)
     assert (answer.error_code, answer.producer_epoch) == (0, 0)
     assert answer.producer_id != 2**50
@@ -305,7 +307,7 @@ def test_an_id_for_a_transactional_id_that_is_new(kafka: Kafka) -> None:
 )
 @pytest.mark.parametrize(("producer_id", "epoch"), [(-1, 0), (5, -1)])
 def test_half_an_expectation(kafka: Kafka, producer_id: int, epoch: int) -> None:
-    """With a transactional id too, id and epoch come together: INVALID_REQUEST, and the epoch is not raised."""
+    """A producer ID without an epoch, or an epoch without a producer ID, returns INVALID_REQUEST and bumps no epoch."""
     key = kafka.transactional_id()
     assert init(kafka, key, producer_id, epoch).error_code == ErrorCode.INVALID_REQUEST
     assert init(kafka, key).producer_epoch == 0

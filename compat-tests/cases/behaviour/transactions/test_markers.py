@@ -1,4 +1,4 @@
-"""WriteTxnMarkers: a coordinator, or an administrator who finds one hanging (KIP-664), ends a transaction."""
+"""WriteTxnMarkers, which a coordinator sends to end a transaction, or an admin client to abort a hanging one (KIP-664)."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ APPEND = "KIP-98; ProducerAppendInfo.appendEndTxnMarker"
 def marker(
     producer: Producer, topics: dict[str, list[int]], *, committed: bool = False, **changed: int
 ) -> object:
-    """A marker of this producer. changed: producer_epoch, coordinator_epoch, transaction_version."""
+    """Build a marker for the producer. `changed` overrides producer_epoch, coordinator_epoch or transaction_version."""
     fields = {"producer_epoch": producer.epoch, "coordinator_epoch": 0} | changed
     rows = [WritableTxnMarkerTopic(name=name, partition_indexes=indexes) for name, indexes in topics.items()]
     return WritableTxnMarker(producer_id=producer.id, transaction_result=committed, topics=rows, **fields)
 
 
 def write(kafka: Kafka, topic: Topic, *markers: object) -> list[dict[tuple[str, int], int]]:
-    """For each marker of the answer, its codes by topic and partition. Goes to the leader of partition 0."""
+    """Send the markers to the leader of partition 0 and return each result's error codes by (topic, partition)."""
     answer = kafka.ask(WriteTxnMarkersRequest(markers=list(markers)), to=kafka.leader(topic))
     return [
         {(row.name, part.partition_index): part.error_code for row in each.topics for part in row.partitions}
@@ -45,7 +45,7 @@ def write(kafka: Kafka, topic: Topic, *markers: object) -> list[dict[tuple[str, 
 @case(WriteTxnMarkersRequest, feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_marker_ends_the_transaction(kafka: Kafka, committed: bool) -> None:
-    """A marker of the producer ends its transaction in the partition, as committed or aborted."""
+    """A commit or abort marker ends the producer's transaction in the partition and advances the last stable offset."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert write(kafka, topic, marker(producer, {topic.name: [0]}, committed=committed)) == [
@@ -58,7 +58,7 @@ def test_a_marker_ends_the_transaction(kafka: Kafka, committed: bool) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 def test_the_coordinators_epoch_is_written(kafka: Kafka) -> None:
-    """The coordinator's epoch of the request stands in the value of the control record."""
+    """The value of the control record contains the request's coordinator epoch."""
     topic, producer = kafka.topic(), idempotent(kafka)
     write(kafka, topic, marker(producer, {topic.name: [0]}, coordinator_epoch=258))
     (record,) = records_in(kafka.fetch(topic).records, control=True)
@@ -68,7 +68,7 @@ def test_the_coordinators_epoch_is_written(kafka: Kafka) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 def test_a_marker_without_a_transaction(kafka: Kafka) -> None:
-    """A marker of a producer that the partition does not know is written all the same."""
+    """A marker is appended even if the partition has no state for the producer."""
     topic, producer = kafka.topic(), idempotent(kafka)
     assert write(kafka, topic, marker(producer, {topic.name: [0]})) == [{(topic.name, 0): 0}]
     (header,) = batches_in(kafka.fetch(topic).records)
@@ -82,7 +82,7 @@ def test_a_marker_without_a_transaction(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_an_older_coordinator(kafka: Kafka) -> None:
-    """A coordinator's epoch below the last one answers TRANSACTION_COORDINATOR_FENCED, and nothing is written."""
+    """A coordinator epoch below the last one seen returns TRANSACTION_COORDINATOR_FENCED, and no marker is appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     codes = [
         write(kafka, topic, marker(producer, {topic.name: [0]}, coordinator_epoch=epoch))[0][topic.name, 0]
@@ -96,7 +96,7 @@ def test_an_older_coordinator(kafka: Kafka) -> None:
     WriteTxnMarkersRequest, feature="transactions", why=f"{APPEND}: checkProducerEpoch", also=TRANSACTION_APIS
 )
 def test_an_older_producer_epoch(kafka: Kafka) -> None:
-    """A producer epoch below the last one answers INVALID_PRODUCER_EPOCH, and nothing is written."""
+    """A producer epoch below the last one seen returns INVALID_PRODUCER_EPOCH, and no marker is appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", producer_epoch=3)
     codes = write(kafka, topic, marker(producer, {topic.name: [0]}, producer_epoch=2))
@@ -113,7 +113,9 @@ def test_an_older_producer_epoch(kafka: Kafka) -> None:
     differs="markers-of-nobody",
 )
 def test_a_marker_of_nobody(kafka: Kafka, producer_id: int, producer_epoch: int) -> None:
-    """A marker without a producer id or without an epoch answers an error, and nothing is written."""
+    """A marker with producer ID -1 or epoch -1 returns INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR, and is
+    not appended.
+    """
     topic, nobody = kafka.topic(), Producer(kafka, producer_id, producer_epoch)
     (codes,) = write(kafka, topic, marker(nobody, {topic.name: [0]}))
     assert codes[topic.name, 0] in (ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INVALID_REQUEST)
@@ -122,7 +124,7 @@ def test_a_marker_of_nobody(kafka: Kafka, producer_id: int, producer_epoch: int)
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 def test_a_higher_producer_epoch_fences(kafka: Kafka) -> None:
-    """A marker with a higher producer epoch fences the epochs before it, and the next batch begins at 0."""
+    """A marker with a higher producer epoch fences the older epochs, and the new epoch must start at sequence 0."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     write(kafka, topic, marker(producer, {topic.name: [0]}, producer_epoch=1))
@@ -134,7 +136,7 @@ def test_a_higher_producer_epoch_fences(kafka: Kafka) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_unknown_partitions(kafka: Kafka) -> None:
-    """Unknown topics and partitions answer UNKNOWN_TOPIC_OR_PARTITION; in the others the marker is written."""
+    """An unknown topic or partition returns UNKNOWN_TOPIC_OR_PARTITION, and the other partitions get the marker."""
     topic, producer, absent = kafka.topic(), idempotent(kafka), kafka.name("absent")
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     codes = write(kafka, topic, marker(producer, {topic.name: [0, 7], absent: [0]}))
@@ -145,13 +147,13 @@ def test_unknown_partitions(kafka: Kafka) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_no_markers(kafka: Kafka) -> None:
-    """A request without markers is answered without markers."""
+    """A request with no markers gets a response with no markers."""
     assert write(kafka, kafka.topic()) == []
 
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_several_markers(kafka: Kafka) -> None:
-    """Markers of several producers in one request are each written and answered."""
+    """Markers for several producers in one request are all appended, and each gets its own result."""
     topic, one, two = kafka.topic(), idempotent(kafka), idempotent(kafka)
     answer = kafka.ask(
         WriteTxnMarkersRequest(markers=[marker(one, {topic.name: [0]}), marker(two, {topic.name: [0]})]),
@@ -163,7 +165,7 @@ def test_several_markers(kafka: Kafka) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_a_marker_without_partitions(kafka: Kafka) -> None:
-    """A marker that names no partition is left out of the answer."""
+    """A marker with no partitions is omitted from the response."""
     topic, one, two, three = kafka.topic(), idempotent(kafka), idempotent(kafka), idempotent(kafka)
     asked = marker(one, {}), marker(two, {topic.name: []}), marker(three, {topic.name: [0]})
     assert write(kafka, topic, *asked) == [{(topic.name, 0): 0}]
@@ -171,7 +173,7 @@ def test_a_marker_without_partitions(kafka: Kafka) -> None:
 
 @case(WriteTxnMarkersRequest, feature="transactions", why=HANDLER, also=TRANSACTION_APIS)
 def test_several_markers_of_one_producer(kafka: Kafka) -> None:
-    """A producer has one entry in the answer, whatever number of markers named it."""
+    """Several markers for the same producer get a single entry in the response."""
     topic, producer = kafka.topic(partitions=2), idempotent(kafka)
     asked = marker(producer, {topic.name: [0]}), marker(producer, {topic.name: [1]})
     assert write(kafka, topic, *asked) == [{(topic.name, 0): 0, (topic.name, 1): 0}]
@@ -180,7 +182,7 @@ def test_several_markers_of_one_producer(kafka: Kafka) -> None:
 @case(WriteTxnMarkersRequest, versions="2", feature="transactions v2", why="KIP-1228", also=TRANSACTION_APIS)
 @pytest.mark.parametrize("transaction_version", [0, 1])
 def test_the_same_epoch_in_old_transactions(kafka: Kafka, transaction_version: int) -> None:
-    """For transaction versions 0 and 1 a marker of the producer's own epoch ends the transaction."""
+    """With transaction version 0 or 1, a marker with the producer's current epoch is accepted."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", version=11)
     each = marker(producer, {topic.name: [0]}, transaction_version=transaction_version)
@@ -190,7 +192,9 @@ def test_the_same_epoch_in_old_transactions(kafka: Kafka, transaction_version: i
 
 @case(WriteTxnMarkersRequest, versions="2", feature="transactions v2", why="KIP-1228", also=TRANSACTION_APIS)
 def test_the_same_epoch_in_new_transactions(kafka: Kafka) -> None:
-    """For transaction version 2 a marker must raise the epoch: the same one answers INVALID_PRODUCER_EPOCH."""
+    """With transaction version 2, a marker must bump the producer epoch. The current epoch returns
+    INVALID_PRODUCER_EPOCH.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     each = marker(producer, {topic.name: [0]}, transaction_version=2)

@@ -1,4 +1,4 @@
-"""Offsets committed as part of a transaction: AddOffsetsToTxn, TxnOffsetCommit, and what OffsetFetch says meanwhile."""
+"""Transactional offset commits: AddOffsetsToTxn, TxnOffsetCommit, and OffsetFetch with pending offsets."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def offset_of(kafka: Kafka, group: str, topic: Topic) -> int:
 
 
 def stable_offset(kafka: Kafka, group: str, topic: Topic) -> tuple[int, int]:
-    """(error code, offset) with require_stable."""
+    """Fetch partition 0's offset with require_stable and return (error code, offset)."""
     _, topics = fetched(kafka, group, {topic: [0]}, require_stable=True)
     row = topics[0].partitions[0]
     return row.error_code, row.committed_offset
@@ -57,7 +57,7 @@ def stable_offset(kafka: Kafka, group: str, topic: Topic) -> tuple[int, int]:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_a_group(kafka: Kafka) -> None:
-    """AddOffsetsToTxn opens a transaction with the group's partition of __consumer_offsets."""
+    """AddOffsetsToTxn starts a transaction that contains the group's partition of __consumer_offsets."""
     producer = transactional(kafka)
     assert producer.add_offsets(kafka.group()) == 0
     row = producer.described()
@@ -67,14 +67,14 @@ def test_adding_a_group(kafka: Kafka) -> None:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_a_group_again(kafka: Kafka) -> None:
-    """The same group again answers 0."""
+    """Adding the same group a second time succeeds."""
     producer, group = transactional(kafka), kafka.group()
     assert [producer.add_offsets(group) for _ in range(2)] == [0, 0]
 
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_to_an_unknown_transactional_id(kafka: Kafka) -> None:
-    """A transactional id that nobody initialized answers INVALID_PRODUCER_ID_MAPPING."""
+    """An uninitialized transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     producer = idempotent(kafka)
     producer.transactional_id = kafka.transactional_id()
     assert producer.add_offsets(kafka.group()) == ErrorCode.INVALID_PRODUCER_ID_MAPPING
@@ -82,7 +82,7 @@ def test_adding_to_an_unknown_transactional_id(kafka: Kafka) -> None:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_with_another_producer_id(kafka: Kafka) -> None:
-    """A producer id that is not that of the transactional id answers INVALID_PRODUCER_ID_MAPPING."""
+    """A producer ID that does not belong to the transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     producer = transactional(kafka)
     producer.id += 1_000_000
     assert producer.add_offsets(kafka.group()) == ErrorCode.INVALID_PRODUCER_ID_MAPPING
@@ -90,7 +90,7 @@ def test_adding_with_another_producer_id(kafka: Kafka) -> None:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_with_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
-    """An epoch above the present one answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH."""
+    """An epoch above the current one returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     producer = transactional(kafka)
     producer.epoch += 1
     code = ErrorCode.PRODUCER_FENCED if version >= 2 else ErrorCode.INVALID_PRODUCER_EPOCH
@@ -99,7 +99,7 @@ def test_adding_with_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why=ADD, also=ALSO)
 def test_adding_with_an_empty_transactional_id(kafka: Kafka) -> None:
-    """An empty transactional id answers INVALID_REQUEST."""
+    """An empty transactional ID returns INVALID_REQUEST."""
     producer = transactional(kafka)
     producer.transactional_id = ""
     assert producer.add_offsets(kafka.group()) == ErrorCode.INVALID_REQUEST
@@ -107,7 +107,7 @@ def test_adding_with_an_empty_transactional_id(kafka: Kafka) -> None:
 
 @case(AddOffsetsToTxnRequest, feature="transactions", why="KafkaApis.handleAddOffsetsToTxnRequest", also=ALSO)
 def test_adding_an_empty_group_id(kafka: Kafka) -> None:
-    """The group is looked at when its offsets come: an empty group id answers 0 here."""
+    """AddOffsetsToTxn accepts an empty group ID, because only TxnOffsetCommit validates it."""
     assert transactional(kafka).add_offsets("") == 0
 
 
@@ -116,7 +116,7 @@ def test_adding_an_empty_group_id(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
 def test_offsets_show_after_the_commit(kafka: Kafka) -> None:
-    """An offset of a transaction is there when the transaction is committed, and not before."""
+    """A transactional offset becomes visible only when the transaction commits."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert producer.add_offsets(group) == 0
     assert producer.commit_offset(group, topic, 5) == 0
@@ -127,7 +127,7 @@ def test_offsets_show_after_the_commit(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
 def test_an_abort_drops_the_offsets(kafka: Kafka) -> None:
-    """After an abort the offset that was committed before holds."""
+    """An abort discards the transactional offset and keeps the previously committed one."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert commit(kafka, group, topic, 3) == 0
     producer.add_offsets(group)
@@ -138,7 +138,7 @@ def test_an_abort_drops_the_offsets(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
 def test_records_and_offsets_together(kafka: Kafka) -> None:
-    """Records in two partitions and the offsets of a group are aborted together, and then committed together."""
+    """The records and offsets of a transaction are aborted or committed atomically."""
     topic, group, producer = kafka.topic(partitions=2), kafka.group(), transactional(kafka)
     for end in (producer.abort, producer.commit):
         for index in (0, 1):
@@ -155,7 +155,7 @@ def test_records_and_offsets_together(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
 def test_the_last_offset_of_the_transaction_holds(kafka: Kafka) -> None:
-    """Of several offsets for a partition in one transaction the last one holds, be it smaller."""
+    """If a transaction commits several offsets for one partition, the last one wins, even if it is lower."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     for offset in (5, 9, 7):
@@ -166,7 +166,7 @@ def test_the_last_offset_of_the_transaction_holds(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=(*ALSO, OffsetCommitRequest))
 def test_a_plain_commit_in_the_middle(kafka: Kafka) -> None:
-    """A plain commit shows at once, and holds against an offset that the transaction had committed before it."""
+    """An OffsetCommit is visible immediately and is not overwritten when an earlier transactional offset commits."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     producer.commit_offset(group, topic, 5)
@@ -178,7 +178,7 @@ def test_a_plain_commit_in_the_middle(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, versions="0-3", feature="transactions", why=VERIFICATION, also=ALSO)
 def test_offsets_of_a_group_that_was_not_added(kafka: Kafka) -> None:
-    """Up to v3 offsets without AddOffsetsToTxn answer INVALID_TXN_STATE."""
+    """Up to v3, TxnOffsetCommit without a preceding AddOffsetsToTxn returns INVALID_TXN_STATE."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add(topic)
     wanted = ErrorCode.INVALID_TXN_STATE
@@ -187,7 +187,7 @@ def test_offsets_of_a_group_that_was_not_added(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, versions="4", feature="transactions", why=VERIFICATION, also=ALSO)
 def test_offsets_of_a_group_that_was_not_added_are_abortable(kafka: Kafka) -> None:
-    """In v4 offsets without AddOffsetsToTxn answer TRANSACTION_ABORTABLE."""
+    """In v4, TxnOffsetCommit without a preceding AddOffsetsToTxn returns TRANSACTION_ABORTABLE."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add(topic)
     wanted = ErrorCode.TRANSACTION_ABORTABLE
@@ -196,7 +196,7 @@ def test_offsets_of_a_group_that_was_not_added_are_abortable(kafka: Kafka) -> No
 
 @case(TxnOffsetCommitRequest, versions="5+", feature="transactions v2", why=VERIFICATION, also=ALSO)
 def test_the_coordinator_adds_the_group(kafka: Kafka) -> None:
-    """From v5 on TxnOffsetCommit adds the group by itself and opens the transaction."""
+    """From v5, TxnOffsetCommit adds the group to the transaction implicitly and starts the transaction if necessary."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert producer.commit_offset(group, topic, 5) == 0
     assert [each.topic for each in producer.described().topics] == ["__consumer_offsets"]
@@ -206,8 +206,9 @@ def test_the_coordinator_adds_the_group(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why="KafkaApis.handleTxnOffsetCommitRequest", also=ALSO)
 def test_unknown_topics_and_partitions(kafka: Kafka, version: int) -> None:
-    """Unknown topics and partitions answer UNKNOWN_TOPIC_OR_PARTITION, unknown topic ids (v6) UNKNOWN_TOPIC_ID; the others
-    of the request are committed."""
+    """An unknown topic name or partition returns UNKNOWN_TOPIC_OR_PARTITION, and from v6 an unknown topic ID returns
+    UNKNOWN_TOPIC_ID. The other offsets in the request are committed.
+    """
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     absent = Topic(kafka.name("absent"), b"?" * 16, 1)
     assert producer.add_offsets(group) == 0
@@ -258,7 +259,7 @@ def test_unknown_topics_and_partitions(kafka: Kafka, version: int) -> None:
     also=ALSO,
 )
 def test_an_empty_group_id(kafka: Kafka) -> None:
-    """An empty group id answers INVALID_GROUP_ID for each partition."""
+    """An empty group ID returns INVALID_GROUP_ID for each partition."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add_offsets("")
     assert producer.commit_offset("", topic, 5) == ErrorCode.INVALID_GROUP_ID
@@ -271,7 +272,7 @@ def test_an_empty_group_id(kafka: Kafka) -> None:
     also=ALSO,
 )
 def test_metadata_that_is_too_large(kafka: Kafka) -> None:
-    """Metadata above offset.metadata.max.bytes answers OFFSET_METADATA_TOO_LARGE."""
+    """Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     limit = int(kafka.subject.setting("offset.metadata.max.bytes") or 4096)
@@ -281,7 +282,7 @@ def test_metadata_that_is_too_large(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=COMMIT, also=ALSO)
 def test_metadata_is_kept(kafka: Kafka) -> None:
-    """The metadata of an offset is there with it after the commit."""
+    """After the transaction commits, OffsetFetch returns the offset's metadata."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     assert producer.commit_offset(group, topic, 1, committed_metadata="note") == 0
@@ -291,7 +292,7 @@ def test_metadata_is_kept(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why="KIP-98; ProducerAppendInfo", also=ALSO)
 def test_a_fenced_producer_commits_no_offsets(kafka: Kafka) -> None:
-    """Offsets in the epoch before, after the new epoch has written some itself, answer INVALID_PRODUCER_EPOCH."""
+    """TxnOffsetCommit with a fenced epoch returns INVALID_PRODUCER_EPOCH once the new epoch has committed an offset."""
     topic, group, old = kafka.topic(), kafka.group(), transactional(kafka)
     new = old.again()
     new.add_offsets(group)
@@ -299,14 +300,14 @@ def test_a_fenced_producer_commits_no_offsets(kafka: Kafka) -> None:
     assert old.commit_offset(group, topic, 5) == ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-# --- the consumer's generation
+# --- fencing by the consumer's generation (KIP-447)
 
 
 @case(
     TxnOffsetCommitRequest, versions="3+", feature="transactions", why=FENCING, also=(*ALSO, JoinGroupRequest)
 )
 def test_a_member_commits(kafka: Kafka) -> None:
-    """From v3 on a member commits with its id and generation."""
+    """From v3, TxnOffsetCommit succeeds with a group member's ID and current generation."""
     (member,) = stable(kafka)
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add_offsets(member.group)
@@ -321,7 +322,7 @@ def test_a_member_commits(kafka: Kafka) -> None:
 )
 @pytest.mark.parametrize("change", [-1, 1])
 def test_another_generation(kafka: Kafka, change: int) -> None:
-    """A member with another generation than the group's answers ILLEGAL_GENERATION: that is how zombies are fenced."""
+    """A generation other than the group's current one returns ILLEGAL_GENERATION, which fences zombie consumers."""
     members = stable(kafka, 2)
     topic, producer, member = kafka.topic(), transactional(kafka), members[0]
     producer.add_offsets(member.group)
@@ -333,7 +334,7 @@ def test_another_generation(kafka: Kafka, change: int) -> None:
     TxnOffsetCommitRequest, versions="3+", feature="transactions", why=FENCING, also=(*ALSO, JoinGroupRequest)
 )
 def test_a_stranger(kafka: Kafka) -> None:
-    """A member id that the group does not have answers UNKNOWN_MEMBER_ID."""
+    """An unknown member ID returns UNKNOWN_MEMBER_ID."""
     (member,) = stable(kafka)
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add_offsets(member.group)
@@ -343,7 +344,7 @@ def test_a_stranger(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, feature="transactions", why=FENCING, also=(*ALSO, JoinGroupRequest))
 def test_without_member_and_generation(kafka: Kafka) -> None:
-    """Without member and generation offsets are taken, even while the group has members: clients before KIP-447."""
+    """A commit without a member ID and generation succeeds even in an active group, for clients that predate KIP-447."""
     (member,) = stable(kafka)
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add_offsets(member.group)
@@ -352,8 +353,9 @@ def test_without_member_and_generation(kafka: Kafka) -> None:
 
 @case(TxnOffsetCommitRequest, versions="3+", feature="transactions", why=FENCING, also=ALSO)
 def test_a_generation_of_a_group_that_does_not_exist(kafka: Kafka, version: int) -> None:
-    """A generation of an unknown group answers UNKNOWN_MEMBER_ID or ILLEGAL_GENERATION, from v6 on GROUP_ID_NOT_FOUND, and
-    commits nothing."""
+    """A commit with a generation to an unknown group returns UNKNOWN_MEMBER_ID or ILLEGAL_GENERATION, or
+    GROUP_ID_NOT_FOUND from v6, and stores nothing.
+    """
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     code = producer.commit_offset(group, topic, 5, generation_id_or_member_epoch=3, member_id="nobody")
@@ -371,7 +373,9 @@ def test_a_generation_of_a_group_that_does_not_exist(kafka: Kafka, version: int)
     needs=NEW_GROUPS,
 )
 def test_a_member_of_a_consumer_group(kafka: Kafka, version: int) -> None:
-    """It commits with its epoch; with one to come it is answered ILLEGAL_GENERATION, from v6 on STALE_MEMBER_EPOCH."""
+    """A consumer group (KIP-848) member commits with its member epoch. A higher epoch returns ILLEGAL_GENERATION, or
+    STALE_MEMBER_EPOCH from v6.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     member = joined(kafka, topic)
     producer.add_offsets(member.group)
@@ -382,13 +386,13 @@ def test_a_member_of_a_consumer_group(kafka: Kafka, version: int) -> None:
     assert producer.commit_offset(member.group, topic, 5, **who) == 0
 
 
-# --- OffsetFetch meanwhile
+# --- OffsetFetch during a transaction
 
 
 @case(OffsetFetchRequest, versions="7+", feature="transactions", why=PENDING, also=ALSO)
 @ends
 def test_unstable_offsets(kafka: Kafka, commits: bool) -> None:
-    """With require_stable a partition with a pending offset answers UNSTABLE_OFFSET_COMMIT until the transaction ends."""
+    """With require_stable, a partition with a pending offset returns UNSTABLE_OFFSET_COMMIT until the transaction ends."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert commit(kafka, group, topic, 3) == 0
     producer.add_offsets(group)
@@ -400,7 +404,7 @@ def test_unstable_offsets(kafka: Kafka, commits: bool) -> None:
 
 @case(OffsetFetchRequest, versions="1+", feature="transactions", why=PENDING, also=ALSO)
 def test_pending_offsets_do_not_hold_others_back(kafka: Kafka) -> None:
-    """Without require_stable the offset that was committed last is given, whatever is pending."""
+    """Without require_stable, OffsetFetch returns the last committed offset and ignores pending ones."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert commit(kafka, group, topic, 3) == 0
     producer.add_offsets(group)
@@ -411,7 +415,7 @@ def test_pending_offsets_do_not_hold_others_back(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="7+", feature="transactions", why=PENDING, also=ALSO)
 def test_one_partition_is_unstable(kafka: Kafka) -> None:
-    """Only the partition with a pending offset is held back, the others of the group are given."""
+    """With require_stable, only partitions with a pending offset return UNSTABLE_OFFSET_COMMIT."""
     topic, group, producer = kafka.topic(partitions=2), kafka.group(), transactional(kafka)
     assert commit(kafka, group, topic, 3, partition=1) == 0
     producer.add_offsets(group)
@@ -423,7 +427,7 @@ def test_one_partition_is_unstable(kafka: Kafka) -> None:
 
 @case(OffsetFetchRequest, versions="7+", feature="transactions", why=PENDING, also=ALSO)
 def test_another_group_is_stable(kafka: Kafka) -> None:
-    """A pending offset of one group does not touch another group."""
+    """A pending offset in one group does not affect OffsetFetch for another group."""
     topic, group, other, producer = kafka.topic(), kafka.group(), kafka.group(), transactional(kafka)
     producer.add_offsets(group)
     producer.commit_offset(group, topic, 5)
@@ -432,7 +436,7 @@ def test_another_group_is_stable(kafka: Kafka) -> None:
 
 @case(OffsetDeleteRequest, feature="transactions", why="OffsetMetadataManager.deleteOffsets", also=ALSO)
 def test_deleting_pending_offsets(kafka: Kafka) -> None:
-    """OffsetDelete drops a pending offset too: the commit of the transaction brings nothing then."""
+    """OffsetDelete also deletes a pending offset, so committing the transaction does not restore it."""
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     assert commit(kafka, group, topic, 3) == 0
     producer.add_offsets(group)

@@ -1,4 +1,4 @@
-"""Batches whose producer id, epoch, sequence and attributes do not belong together."""
+"""Validation of a batch's producer ID, epoch, sequence and attributes, and its order relative to other checks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ALSO = (InitProducerIdRequest,)
 @case(ProduceRequest, versions="3+", feature="idempotence", why=VALIDATION, also=ALSO)
 @pytest.mark.parametrize("sequence", [-1, -2, -(2**31)])
 def test_an_id_without_sequence(kafka: Kafka, sequence: int) -> None:
-    """A batch with a producer id and a negative sequence answers INVALID_RECORD and is not stored."""
+    """A batch with a producer ID and a negative sequence returns INVALID_RECORD and is not appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     assert producer.send(topic, b"x", sequence=sequence).error_code == ErrorCode.INVALID_RECORD
     assert kafka.offset(topic) == 0
@@ -28,7 +28,7 @@ def test_an_id_without_sequence(kafka: Kafka, sequence: int) -> None:
 @case(ProduceRequest, versions="3+", feature="idempotence", why="RecordBatch.hasProducerId")
 @pytest.mark.parametrize("sequence", [0, 5])
 def test_a_sequence_without_id(kafka: Kafka, sequence: int) -> None:
-    """Without a producer id (-1) the sequence is not looked at: nothing is a repetition."""
+    """With producer ID -1, the broker ignores the sequence and does not deduplicate."""
     topic = kafka.topic()
     for _ in range(2):
         result = kafka.produce(topic, b"a", producer_id=-1, producer_epoch=0, base_sequence=sequence)
@@ -38,7 +38,7 @@ def test_a_sequence_without_id(kafka: Kafka, sequence: int) -> None:
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why="RecordBatch.hasProducerId")
 def test_a_negative_id(kafka: Kafka) -> None:
-    """An id below -1 is none: the sequence is not looked at."""
+    """A producer ID below -1 is treated like -1: the broker ignores the sequence and does not deduplicate."""
     topic = kafka.topic()
     for _ in range(2):
         assert kafka.produce(topic, b"a", producer_id=-7, producer_epoch=0, base_sequence=4).error_code == 0
@@ -49,10 +49,10 @@ def test_a_negative_id(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="idempotence",
-    why="the broker does not know which ids were given",
+    why="A partition leader does not know which producer IDs were allocated",
 )
 def test_an_id_that_was_never_given(kafka: Kafka) -> None:
-    """A producer id that no broker gave works like any other."""
+    """A producer ID that no broker allocated is accepted and deduplicated like any other."""
     topic = kafka.topic()
     fields = {"producer_id": 2**62 + 12345, "producer_epoch": 0}
     assert kafka.produce(topic, b"a", **fields, base_sequence=0).error_code == 0
@@ -62,7 +62,7 @@ def test_an_id_that_was_never_given(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="idempotence", why=f"KIP-98; {VALIDATION}")
 def test_control_batches_of_clients(kafka: Kafka) -> None:
-    """A client's control batch answers INVALID_RECORD and is not stored."""
+    """A control batch from a client returns INVALID_RECORD and is not appended."""
     topic = kafka.topic()
     marker = Record(0, now_ms(), b"\0\0\0\1", b"\0\0\0\0\0\0")
     assert kafka.produce(topic, marker, attributes=CONTROL_BIT).error_code == ErrorCode.INVALID_RECORD
@@ -71,7 +71,7 @@ def test_control_batches_of_clients(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why=f"KIP-98; {VALIDATION}", also=ALSO)
 def test_control_batches_with_a_producer_id(kafka: Kafka) -> None:
-    """A client's control batch with producer id and sequence answers INVALID_RECORD as well."""
+    """A control batch from a client returns INVALID_RECORD even with a valid producer ID and sequence."""
     topic, producer = kafka.topic(), idempotent(kafka)
     marker = Record(0, now_ms(), b"\0\0\0\1", b"\0\0\0\0\0\0")
     refused = producer.send(topic, marker, attributes=CONTROL_BIT)
@@ -87,7 +87,7 @@ def test_control_batches_with_a_producer_id(kafka: Kafka) -> None:
     also=(*ALSO, AddPartitionsToTxnRequest),
 )
 def test_a_transactional_batch_outside_of_a_transactional_request(kafka: Kafka) -> None:
-    """A transactional batch in a request without transactional id answers TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
+    """A transactional batch in a request without a transactional ID returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED."""
     topic, producer = kafka.topic(), idempotent(kafka)
     refused = producer.send(topic, b"x", attributes=TRANSACTIONAL_BIT)
     assert refused.error_code == ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
@@ -98,11 +98,11 @@ def test_a_transactional_batch_outside_of_a_transactional_request(kafka: Kafka) 
     ProduceRequest,
     versions="3+",
     feature="transactions",
-    why="KIP-98: only transactional batches belong to the id",
+    why="KIP-98: the transactional ID applies only to transactional batches",
     also=(AddPartitionsToTxnRequest,),
 )
 def test_a_plain_batch_in_a_transactional_request(kafka: Kafka) -> None:
-    """A batch that is not transactional is stored, whatever transactional id the request names."""
+    """A non-transactional batch is appended regardless of the request's transactional ID."""
     topic = kafka.topic()
     answer = kafka.produce(topic, b"a", transactional_id=kafka.name("txn"))
     assert (answer.error_code, answer.base_offset) == (0, 0)
@@ -116,7 +116,7 @@ def test_a_plain_batch_in_a_transactional_request(kafka: Kafka) -> None:
     also=ALSO,
 )
 def test_one_partition_refused_and_one_not(kafka: Kafka) -> None:
-    """In one request to two partitions, an out-of-order batch in one does not touch the other."""
+    """An out-of-order batch for one partition does not affect the other partitions in the request."""
     topic, producer = kafka.topic(partitions=2), idempotent(kafka)
     producer.send(topic, b"a", partition=0)
     request = produce_request(topic, producer.batch(b"x", sequence=5), 0)
@@ -129,7 +129,7 @@ def test_one_partition_refused_and_one_not(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98; ProducerAppendInfo", also=ALSO)
 def test_pipelined_batches(kafka: Kafka) -> None:
-    """Five requests in flight at once, one of them lost in the middle: what follows the gap is refused."""
+    """Pipelined batches after a sequence gap return OUT_OF_ORDER_SEQUENCE_NUMBER, and the missing batch is then accepted."""
     topic, producer = kafka.topic(), idempotent(kafka)
     connection = kafka.connection(about=produce_request(topic, b""))
     for sequence in (0, 1, 3, 4, 2):
@@ -141,7 +141,7 @@ def test_pipelined_batches(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98; ProducerAppendInfo", also=ALSO)
 def test_an_unanswered_batch_again(kafka: Kafka) -> None:
-    """A batch that was sent with acks=0 and again with acks=-1 is stored once."""
+    """A batch that is sent with acks=0 and retried with acks=all is appended once."""
     topic, producer = kafka.topic(), idempotent(kafka)
     connection = kafka.connection(about=produce_request(topic, b""))
     connection.send(produce_request(topic, producer.batch(b"a", b"b"), acks=0), answered=False)
@@ -155,11 +155,11 @@ def test_an_unanswered_batch_again(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="idempotence",
-    why="UnifiedLog.append: of the first time",
+    why="UnifiedLog.append returns the original batch's metadata",
     also=ALSO,
 )
 def test_a_repetition_has_the_log_append_time_of_the_first(kafka: Kafka) -> None:
-    """With message.timestamp.type=LogAppendTime, a repetition is answered with the time of the first append."""
+    """With LogAppendTime, a duplicate batch returns the log append time of the original."""
     topic, producer = kafka.topic(message_timestamp_type="LogAppendTime"), idempotent(kafka)
     first = producer.send(topic, b"a", timestamp_ms=1)
     again = producer.send(topic, b"a", sequence=0, timestamp_ms=1)
@@ -171,7 +171,7 @@ def test_a_repetition_has_the_log_append_time_of_the_first(kafka: Kafka) -> None
     ProduceRequest, versions="latest", feature="idempotence", why="UnifiedLog.append: AppendedBatch.timestamp", also=ALSO,
 )  # fmt: skip
 def test_a_repetition_of_create_time_shows_its_timestamp(kafka: Kafka) -> None:
-    """With CreateTime, a repetition's log_append_time_ms is the largest timestamp of the batch, the first answer's is -1."""
+    """With CreateTime, log_append_time_ms is -1 for the original batch and the batch's max timestamp for a duplicate."""
     topic, producer = kafka.topic(), idempotent(kafka)
     first = producer.send(topic, b"a", timestamp_ms=1_700_000_000_000)
     again = producer.send(topic, b"a", sequence=0, timestamp_ms=1_700_000_000_000)
@@ -183,11 +183,11 @@ def test_a_repetition_of_create_time_shows_its_timestamp(kafka: Kafka) -> None:
     ProduceRequest,
     versions="8+",
     feature="idempotence",
-    why="KIP-467: record errors are for records",
+    why="KIP-467: record_errors covers only individual records",
     also=ALSO,
 )
 def test_no_record_is_blamed(kafka: Kafka) -> None:
-    """A refused sequence comes with no record errors, base offset -1 and log append time -1."""
+    """A batch with an out-of-order sequence returns no record_errors, base offset -1 and log append time -1."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     refused = producer.send(topic, b"x", sequence=9)
@@ -197,7 +197,7 @@ def test_no_record_is_blamed(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98; UnifiedLog.append", also=ALSO)
 def test_a_refused_record_takes_no_sequence(kafka: Kafka) -> None:
-    """A batch that is refused for another reason (too large) takes no sequence."""
+    """A batch that is rejected with MESSAGE_TOO_LARGE does not advance the producer's sequence."""
     topic, producer = kafka.topic(max_message_bytes=500), idempotent(kafka)
     producer.send(topic, b"a")
     assert producer.send(topic, b"x" * 1000, sequence=1).error_code == ErrorCode.MESSAGE_TOO_LARGE
@@ -208,11 +208,11 @@ def test_a_refused_record_takes_no_sequence(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="idempotence",
-    why="LogValidator goes before the producer's state",
+    why="UnifiedLog.append validates a batch before it checks the producer state",
     also=ALSO,
 )
 def test_size_goes_before_the_sequence(kafka: Kafka) -> None:
-    """A batch that is too large and out of order answers MESSAGE_TOO_LARGE."""
+    """MESSAGE_TOO_LARGE takes precedence over OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(max_message_bytes=500), idempotent(kafka)
     producer.send(topic, b"a")
     assert producer.send(topic, b"x" * 1000, sequence=9).error_code == ErrorCode.MESSAGE_TOO_LARGE
@@ -222,11 +222,11 @@ def test_size_goes_before_the_sequence(kafka: Kafka) -> None:
     ProduceRequest,
     versions="latest",
     feature="idempotence",
-    why="LogValidator goes before the producer's state",
+    why="UnifiedLog.append validates a batch before it checks the producer state",
     also=ALSO,
 )
 def test_a_keyless_record_of_a_compacted_topic_goes_before_the_sequence(kafka: Kafka) -> None:
-    """In a compacted topic, a repetition is validated like any batch: without a key it answers INVALID_RECORD."""
+    """On a compacted topic, a batch with a duplicate sequence and a null key returns INVALID_RECORD."""
     topic, producer = kafka.topic(cleanup_policy="compact"), idempotent(kafka)
     keyed = Record(0, now_ms(), b"k", b"v")
     assert producer.send(topic, keyed).error_code == 0
@@ -235,7 +235,7 @@ def test_a_keyless_record_of_a_compacted_topic_goes_before_the_sequence(kafka: K
 
 @case(ProduceRequest, versions="latest", feature="idempotence", why="RecordBatch.ensureValid", also=ALSO)
 def test_a_corrupt_repetition(kafka: Kafka) -> None:
-    """A repetition with a wrong checksum answers CORRUPT_MESSAGE."""
+    """A duplicate batch with a CRC mismatch returns CORRUPT_MESSAGE."""
     topic, producer = kafka.topic(), idempotent(kafka)
     data = bytearray(producer.batch(b"abc"))
     assert kafka.produce(topic, records=bytes(data)).error_code == 0
@@ -245,16 +245,22 @@ def test_a_corrupt_repetition(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="idempotence", why=VALIDATION, also=ALSO)
 def test_one_batch_a_request(kafka: Kafka) -> None:
-    """Two batches for one partition in one request answer INVALID_RECORD; neither is stored."""
+    """Two idempotent batches for one partition return INVALID_RECORD, and neither is appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     both = producer.batch(b"a") + producer.batch(b"b", sequence=1)
     assert kafka.produce(topic, records=both).error_code == ErrorCode.INVALID_RECORD
     assert kafka.offset(topic) == 0
 
 
-@case(ProduceRequest, versions="latest", feature="idempotence", why="KIP-98: a state for each log", also=ALSO)
+@case(
+    ProduceRequest,
+    versions="latest",
+    feature="idempotence",
+    why="KIP-98: producer state is per partition",
+    also=ALSO,
+)
 def test_topics_count_apart(kafka: Kafka) -> None:
-    """Sequences in one topic say nothing about those in another."""
+    """A producer's sequence numbers in one topic are independent of those in another."""
     one, two, producer = kafka.topic(), kafka.topic(), idempotent(kafka)
     producer.send(one, b"a")
     assert producer.send(two, b"a").base_offset == 0

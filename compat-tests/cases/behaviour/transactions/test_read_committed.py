@@ -1,4 +1,4 @@
-"""What readers of committed records get: up to the last stable offset, and a list of what was aborted."""
+"""The read_committed isolation level: the last stable offset, aborted transactions and transaction markers."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ ends = pytest.mark.parametrize("committed", [True, False])
 
 
 def aborted(answer: object) -> list[tuple[int, int]]:
-    """(producer id, first offset) of each aborted transaction in a partition's part of a Fetch answer."""
+    """Return (producer ID, first offset) for each aborted transaction in a partition's Fetch result."""
     return [(row.producer_id, row.first_offset) for row in answer.aborted_transactions]  # type: ignore[attr-defined]
 
 
 def list_offset(kafka: Kafka, topic: Topic, timestamp: int) -> int:
-    """ListOffsets of partition 0 with read_committed."""
+    """Return partition 0's offset for `timestamp` with read_committed."""
     row = ListOffsetsPartition(partition_index=0, timestamp=timestamp)
     request = ListOffsetsRequest(
         replica_id=-1,
@@ -51,7 +51,7 @@ def list_offset(kafka: Kafka, topic: Topic, timestamp: int) -> int:
 
 @case(FetchRequest, versions="4+", feature="fetch", why=STABLE, also=(ProduceRequest,))
 def test_without_transactions_all_is_stable(kafka: Kafka) -> None:
-    """Without transactions the last stable offset is the high watermark, and nothing was aborted: an empty list."""
+    """Without transactions, the last stable offset equals the high watermark and aborted_transactions is empty."""
     topic = kafka.topic()
     kafka.produce(topic, b"a", b"b")
     answer = kafka.fetch(topic, isolation_level=READ_COMMITTED)
@@ -69,7 +69,7 @@ def test_without_transactions_all_is_stable(kafka: Kafka) -> None:
     also=(ProduceRequest,),
 )
 def test_read_uncommitted_has_no_list(kafka: Kafka) -> None:
-    """With read_uncommitted the list of aborted transactions is null."""
+    """With read_uncommitted, aborted_transactions is null."""
     topic = kafka.topic()
     kafka.produce(topic, b"a")
     assert kafka.fetch(topic).aborted_transactions is None
@@ -77,7 +77,7 @@ def test_read_uncommitted_has_no_list(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 def test_an_open_transaction(kafka: Kafka) -> None:
-    """Records of an open transaction are given with read_uncommitted alone; the last stable offset stands before them."""
+    """An open transaction holds the last stable offset at its first record, which only read_uncommitted returns."""
     topic, producer = kafka.topic(), transactional(kafka)
     kafka.produce(topic, b"before")
     producer.write(topic, b"a", b"b")
@@ -91,7 +91,7 @@ def test_an_open_transaction(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 def test_read_uncommitted_sees_the_last_stable_offset(kafka: Kafka) -> None:
-    """The last stable offset is told with read_uncommitted too."""
+    """Fetch also returns the last stable offset with read_uncommitted."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", b"b")
     answer = kafka.fetch(topic)
@@ -100,7 +100,7 @@ def test_read_uncommitted_sees_the_last_stable_offset(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 def test_what_stands_behind_an_open_transaction(kafka: Kafka) -> None:
-    """Plain records behind the beginning of an open transaction wait for its end."""
+    """With read_committed, non-transactional records after the start of an open transaction are hidden until it ends."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     kafka.produce(topic, b"plain")
@@ -111,7 +111,7 @@ def test_what_stands_behind_an_open_transaction(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 def test_between_the_last_stable_offset_and_the_high_watermark(kafka: Kafka) -> None:
-    """A read_committed fetch behind the last stable offset is in range: no error, and nothing."""
+    """A read_committed fetch between the last stable offset and the high watermark returns no records and no error."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", b"b", b"c")
     for offset in (0, 1, 3):
@@ -122,7 +122,7 @@ def test_between_the_last_stable_offset_and_the_high_watermark(kafka: Kafka) -> 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 @ends
 def test_the_end_moves_the_last_stable_offset(kafka: Kafka, committed: bool) -> None:
-    """After the end, commit or abort, the last stable offset is behind the marker."""
+    """A commit or abort advances the last stable offset to the offset after the marker."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a", b"b")
     (producer.commit if committed else producer.abort)()
@@ -132,7 +132,7 @@ def test_the_end_moves_the_last_stable_offset(kafka: Kafka, committed: bool) -> 
 
 @case(FetchRequest, versions="4+", feature="transactions", why=STABLE, also=TRANSACTION_APIS)
 def test_two_open_transactions(kafka: Kafka) -> None:
-    """The last stable offset is the beginning of the oldest open transaction, whichever ends first."""
+    """The last stable offset is the first offset of the oldest open transaction, whatever the order of the commits."""
     topic, one, two, three = kafka.topic(), transactional(kafka), transactional(kafka), transactional(kafka)
     for producer in (one, two, three):
         producer.write(topic, b"a", b"b")
@@ -145,7 +145,7 @@ def test_two_open_transactions(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_an_aborted_transaction(kafka: Kafka) -> None:
-    """Aborted records are given, with the producer id and first offset of their transaction in the list."""
+    """Fetch returns aborted records, and lists their producer ID and first offset in aborted_transactions."""
     topic, producer = kafka.topic(), transactional(kafka)
     kafka.produce(topic, b"before")
     producer.write(topic, b"a")
@@ -158,7 +158,7 @@ def test_an_aborted_transaction(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_a_committed_transaction_is_not_in_the_list(kafka: Kafka) -> None:
-    """A committed transaction leaves the list empty."""
+    """A committed transaction does not appear in aborted_transactions."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.commit()
@@ -167,7 +167,7 @@ def test_a_committed_transaction_is_not_in_the_list(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_several_aborted_transactions(kafka: Kafka) -> None:
-    """Each aborted transaction of a producer has its own entry; commits between have none."""
+    """Each aborted transaction of a producer has its own entry in aborted_transactions, and committed ones have none."""
     topic, producer = kafka.topic(), transactional(kafka)
     for end in (producer.abort, producer.commit, producer.abort):
         producer.write(topic, b"a")
@@ -178,7 +178,7 @@ def test_several_aborted_transactions(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_the_list_is_in_the_order_of_the_markers(kafka: Kafka) -> None:
-    """Aborted transactions that overlap are listed in the order in which they ended, not in which they began."""
+    """Overlapping aborted transactions are listed in the order of their abort markers, not of their first offsets."""
     topic, one, two = kafka.topic(), transactional(kafka), transactional(kafka)
     one.write(topic, b"a")
     two.write(topic, b"b")
@@ -189,7 +189,9 @@ def test_the_list_is_in_the_order_of_the_markers(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_interleaved_transactions(kafka: Kafka) -> None:
-    """Of transactions that overlap, one committed and one aborted, a consumer reads the committed one whole."""
+    """If a committed and an aborted transaction interleave, a read_committed consumer reads exactly the committed
+    records.
+    """
     topic, good, bad = kafka.topic(), transactional(kafka), transactional(kafka)
     good.write(topic, b"1")
     bad.write(topic, b"x")
@@ -203,7 +205,7 @@ def test_interleaved_transactions(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS)
 def test_the_list_is_of_the_range_that_is_read(kafka: Kafka) -> None:
-    """An aborted transaction that ended before the fetch offset is not listed; one that reaches into the range is."""
+    """aborted_transactions lists the transactions that overlap the fetched range and omits those that ended before it."""
     topic, producer = kafka.topic(), transactional(kafka)
     for _ in range(2):
         producer.write(topic, b"a", b"b")
@@ -219,7 +221,9 @@ def test_the_list_is_of_the_range_that_is_read(kafka: Kafka) -> None:
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 @ends
 def test_the_marker(kafka: Kafka, committed: bool) -> None:
-    """The end is a control batch of one record: its key says abort (0) or commit (1), its value the coordinator's epoch."""
+    """A marker is a control batch with one record, whose key has type 0 (abort) or 1 (commit) and whose value has the
+    coordinator epoch.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     (producer.commit if committed else producer.abort)()
@@ -237,7 +241,7 @@ def test_the_marker(kafka: Kafka, committed: bool) -> None:
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 @ends
 def test_the_marker_is_of_the_producer(kafka: Kafka, committed: bool) -> None:
-    """The control batch has the producer's id, no sequence, and the epoch that holds after the end."""
+    """A marker has the producer's ID, base sequence -1, and the epoch that the producer has after EndTxn."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     (producer.commit if committed else producer.abort)()
@@ -251,7 +255,7 @@ def test_the_marker_is_of_the_producer(kafka: Kafka, committed: bool) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_each_partition_gets_a_marker(kafka: Kafka) -> None:
-    """Each partition of the transaction ends with a marker of its own; others have none."""
+    """Each partition in the transaction gets one marker, and other partitions get none."""
     topic, producer = kafka.topic(partitions=3), transactional(kafka)
     for index in (0, 2):
         producer.write(topic, b"a", partition=index)
@@ -262,7 +266,7 @@ def test_each_partition_gets_a_marker(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_a_fetch_at_the_marker(kafka: Kafka) -> None:
-    """A fetch at the marker's offset gives it, and the next offset is behind it."""
+    """A marker occupies one offset, and a fetch at that offset returns the control batch."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.commit()
@@ -273,7 +277,7 @@ def test_a_fetch_at_the_marker(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_batches_are_marked(kafka: Kafka) -> None:
-    """Batches of a transaction carry the transactional bit, plain ones do not."""
+    """Fetch returns transactional batches with the transactional attribute set, and other batches without it."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     kafka.produce(topic, b"plain")
@@ -281,13 +285,13 @@ def test_batches_are_marked(kafka: Kafka) -> None:
     assert flags == [(True, False), (False, False)]
 
 
-# --- waiting
+# --- long polling
 
 
 @case(FetchRequest, versions="4+", feature="transactions", why="DelayedFetch", also=TRANSACTION_APIS)
 @ends
 def test_the_end_wakes_a_waiting_reader(kafka: Kafka, committed: bool) -> None:
-    """A read_committed fetch that waits is answered when the transaction ends, and not before."""
+    """A waiting read_committed fetch completes when the transaction ends, not when its records are appended."""
     topic, producer = kafka.topic(), transactional(kafka)
     request = fetch_request(topic, max_wait_ms=20_000, isolation_level=READ_COMMITTED)
     connection = kafka.connection(about=request)
@@ -310,7 +314,7 @@ def test_the_end_wakes_a_waiting_reader(kafka: Kafka, committed: bool) -> None:
     also=TRANSACTION_APIS,
 )
 def test_the_latest_offset(kafka: Kafka) -> None:
-    """With read_committed the latest offset is the last stable one; the earliest is not touched."""
+    """With read_committed, the latest offset is the last stable offset, and the earliest offset is unaffected."""
     topic, producer = kafka.topic(), transactional(kafka)
     kafka.produce(topic, b"before")
     producer.write(topic, b"a", b"b")
@@ -328,7 +332,7 @@ def test_the_latest_offset(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_the_offset_of_a_time(kafka: Kafka) -> None:
-    """With read_committed the record of a time is found below the last stable offset alone: -1 behind it."""
+    """With read_committed, a timestamp lookup returns -1 if the record is at or after the last stable offset."""
     topic, producer, when = kafka.topic(), transactional(kafka), now_ms()
     kafka.produce(topic, b"before", timestamp_ms=when - 1000)
     producer.write(topic, b"a", timestamp_ms=when)
@@ -346,7 +350,7 @@ def test_the_offset_of_a_time(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_the_latest_offset_after_an_abort(kafka: Kafka) -> None:
-    """After an abort the latest offset is behind its marker."""
+    """After an abort, the latest read_committed offset is the offset after the abort marker."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.abort()

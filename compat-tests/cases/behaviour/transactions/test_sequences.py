@@ -1,6 +1,6 @@
-"""Produce with sequences: what is stored, what is a repetition, and what is refused.
+"""Idempotent Produce: sequence validation, duplicate detection and epoch fencing.
 
-A partition knows the last five batches of each producer id, and its epoch.
+For each producer ID, a partition keeps the epoch and the metadata of the last five batches.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ idempotence = partial(case, ProduceRequest, feature="idempotence", also=ALSO)
 
 @idempotence(versions="3+", why=STATE)
 def test_sequences_count_on(kafka: Kafka) -> None:
-    """Batches whose sequences follow each other are stored one behind the other."""
+    """Batches with consecutive sequence numbers are appended in order."""
     topic, producer = kafka.topic(), idempotent(kafka)
     answers = [producer.send(topic, *values) for values in ([b"a", b"b"], [b"c"], [b"d", b"e", b"f"])]
     assert [(each.error_code, each.base_offset) for each in answers] == [(0, 0), (0, 2), (0, 3)]
@@ -34,7 +34,7 @@ def test_sequences_count_on(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=DUPLICATES)
 def test_the_last_batch_again(kafka: Kafka) -> None:
-    """The last batch sent again is answered with its own offset and without error, and not stored again."""
+    """A duplicate of the last batch succeeds with the original base offset and is not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     producer.send(topic, b"c", b"d")
@@ -45,7 +45,7 @@ def test_the_last_batch_again(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=DUPLICATES)
 def test_the_last_batch_again_over_another_connection(kafka: Kafka) -> None:
-    """A batch whose answer was lost with the connection comes again over another one, and is not stored again."""
+    """A batch that is retried on a new connection is recognized as a duplicate and is not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     producer.send(topic, b"c", b"d")
@@ -56,7 +56,7 @@ def test_the_last_batch_again_over_another_connection(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN")
 def test_the_last_five_batches_again(kafka: Kafka) -> None:
-    """Each of the last five batches sent again is answered with the offset that it got first."""
+    """A duplicate of any of the last five batches succeeds with its original base offset."""
     topic, producer = kafka.topic(), idempotent(kafka)
     for number in range(7):
         producer.send(topic, b"%d" % number, b"+")
@@ -67,7 +67,7 @@ def test_the_last_five_batches_again(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=f"{DUPLICATES}: NUM_BATCHES_TO_RETAIN")
 def test_a_batch_before_the_last_five_again(kafka: Kafka) -> None:
-    """A repetition older than five batches answers OUT_OF_ORDER_SEQUENCE_NUMBER, and never DUPLICATE_SEQUENCE_NUMBER."""
+    """A duplicate older than the last five batches returns OUT_OF_ORDER_SEQUENCE_NUMBER, not DUPLICATE_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
     for number in range(6):
         producer.send(topic, b"%d" % number)
@@ -77,7 +77,7 @@ def test_a_batch_before_the_last_five_again(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=STATE)
 def test_a_gap(kafka: Kafka) -> None:
-    """A batch whose sequence leaves one out answers OUT_OF_ORDER_SEQUENCE_NUMBER and is not stored."""
+    """A batch that skips a sequence number returns OUT_OF_ORDER_SEQUENCE_NUMBER and is not appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     refused = producer.send(topic, b"x", sequence=3)
@@ -87,7 +87,7 @@ def test_a_gap(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=STATE)
 def test_after_a_refusal_the_right_sequence_goes_on(kafka: Kafka) -> None:
-    """A refused batch changes nothing: the one that is due is taken, and then the refused one."""
+    """After an out-of-order batch is rejected, the broker accepts the missing batch and then the rejected one."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     assert producer.send(topic, b"c", sequence=2).error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -98,7 +98,7 @@ def test_after_a_refusal_the_right_sequence_goes_on(kafka: Kafka) -> None:
 @idempotence(versions="3+", why=DUPLICATES)
 @pytest.mark.parametrize("count", [1, 3])
 def test_the_same_sequence_with_another_number_of_records(kafka: Kafka, count: int) -> None:
-    """A batch that begins like the last one but has fewer or more records is no repetition: OUT_OF_ORDER_SEQUENCE_NUMBER."""
+    """A batch with the last batch's base sequence but a different record count returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     refused = producer.send(topic, *[b"a"] * count, sequence=0)
@@ -107,7 +107,7 @@ def test_the_same_sequence_with_another_number_of_records(kafka: Kafka, count: i
 
 @idempotence(versions="latest", why=DUPLICATES)
 def test_two_batches_as_one(kafka: Kafka) -> None:
-    """Two stored batches sent again as one are no repetition: OUT_OF_ORDER_SEQUENCE_NUMBER."""
+    """A batch that spans the sequences of two appended batches returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     producer.send(topic, b"b")
@@ -116,7 +116,7 @@ def test_two_batches_as_one(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=DUPLICATES)
 def test_a_repetition_is_known_by_its_sequences(kafka: Kafka) -> None:
-    """Whether a batch is a repetition is said by its sequences alone: other content is neither looked at nor stored."""
+    """Duplicates are detected by sequence number only: a duplicate with different content succeeds and is not appended."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"first")
     again = producer.send(topic, b"quite something else", sequence=0, codec=Codec.GZIP)
@@ -127,7 +127,7 @@ def test_a_repetition_is_known_by_its_sequences(kafka: Kafka) -> None:
 @idempotence(versions="3+", why=STATE)
 @pytest.mark.parametrize("sequence", [1, 17, LAST_SEQUENCE])
 def test_a_producer_that_is_not_known_starts_anywhere(kafka: Kafka, sequence: int) -> None:
-    """The first batch of an id that the partition does not know may have any sequence; the next one must follow it."""
+    """A producer that is new to the partition can start at any sequence number, and its next batch must follow it."""
     topic, producer = kafka.topic(), idempotent(kafka)
     assert producer.send(topic, b"a", sequence=sequence).error_code == 0
     follows = (sequence + 1) & LAST_SEQUENCE
@@ -139,7 +139,7 @@ def test_a_producer_that_is_not_known_starts_anywhere(kafka: Kafka, sequence: in
 
 @idempotence(versions="3+", why=f"{STATE}.inSequence")
 def test_after_the_last_sequence_comes_0(kafka: Kafka) -> None:
-    """Sequences wrap: the one behind 2^31 - 1 is 0."""
+    """Sequence numbers wrap from 2^31 - 1 to 0."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b", sequence=LAST_SEQUENCE - 1)
     after = producer.send(topic, b"c", sequence=0)
@@ -148,7 +148,7 @@ def test_after_the_last_sequence_comes_0(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why="DefaultRecordBatch.incrementSequence")
 def test_a_batch_across_the_wrap(kafka: Kafka) -> None:
-    """A batch may begin before the wrap and end behind it; the next sequence is counted from there."""
+    """The sequence number can wrap within a batch, and the next batch continues from the wrapped value."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b", b"c", sequence=LAST_SEQUENCE)  # 2^31 - 1, 0, 1
     assert producer.send(topic, b"x", sequence=1).error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -157,7 +157,7 @@ def test_a_batch_across_the_wrap(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=DUPLICATES)
 def test_a_batch_across_the_wrap_again(kafka: Kafka) -> None:
-    """A batch that wraps is known as a repetition like any other."""
+    """A duplicate of a batch whose sequence number wraps is recognized and not appended again."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b", sequence=LAST_SEQUENCE)
     producer.send(topic, b"c", sequence=1)
@@ -168,7 +168,7 @@ def test_a_batch_across_the_wrap_again(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=STATE)
 def test_partitions_count_apart(kafka: Kafka) -> None:
-    """Each partition has its own sequences, each beginning at 0."""
+    """A producer has independent sequence numbers for each partition."""
     topic, producer = kafka.topic(partitions=2), idempotent(kafka)
     producer.send(topic, b"a", b"b", partition=0)
     assert producer.send(topic, b"c", partition=1).error_code == 0
@@ -179,7 +179,7 @@ def test_partitions_count_apart(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=STATE)
 def test_producers_count_apart(kafka: Kafka) -> None:
-    """Two producers write into one partition in turns, each with its own sequences."""
+    """Producers that write to the same partition have independent sequence numbers."""
     topic, one, two = kafka.topic(), idempotent(kafka), idempotent(kafka)
     offsets = [producer.send(topic, b"a").base_offset for producer in (one, two, two, one, two)]
     assert offsets == [0, 1, 2, 3, 4]
@@ -188,7 +188,7 @@ def test_producers_count_apart(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=STATE)
 def test_plain_batches_between(kafka: Kafka) -> None:
-    """Batches without a producer id between those of a producer do not disturb its sequences."""
+    """Interleaved batches without a producer ID do not affect a producer's sequence checks or duplicate detection."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     kafka.produce(topic, b"plain")
@@ -198,7 +198,7 @@ def test_plain_batches_between(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=f"{STATE}.checkProducerEpoch; KIP-588")
 def test_an_older_epoch(kafka: Kafka) -> None:
-    """A batch of an older epoch than the partition has seen answers INVALID_PRODUCER_EPOCH, whatever its sequence."""
+    """An epoch below the last one that the partition has seen returns INVALID_PRODUCER_EPOCH for any sequence number."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", producer_epoch=3)
     for sequence in (0, 1, 5):
@@ -209,7 +209,7 @@ def test_an_older_epoch(kafka: Kafka) -> None:
 
 @idempotence(versions="3+", why=f"{STATE}.checkSequence")
 def test_a_new_epoch_begins_at_0(kafka: Kafka) -> None:
-    """With a new epoch the sequences begin at 0 again; going on from the old epoch answers OUT_OF_ORDER_SEQUENCE_NUMBER."""
+    """A new epoch must start at sequence 0. Continuing the old epoch's sequence returns OUT_OF_ORDER_SEQUENCE_NUMBER."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     refused = producer.send(topic, b"x", sequence=2, producer_epoch=1)
@@ -220,7 +220,7 @@ def test_a_new_epoch_begins_at_0(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=f"{STATE}.checkSequence")
 def test_epochs_may_be_left_out(kafka: Kafka) -> None:
-    """A producer may go from epoch 0 to the highest at once; all below are fenced then."""
+    """A producer can skip from epoch 0 to the maximum epoch, which fences all lower epochs."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     assert producer.send(topic, b"b", sequence=0, producer_epoch=2**15 - 1).error_code == 0
@@ -230,7 +230,7 @@ def test_epochs_may_be_left_out(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=f"{STATE}.checkSequence")
 def test_a_refused_epoch_is_not_remembered(kafka: Kafka) -> None:
-    """A batch of a new epoch that is refused for its sequence does not fence the old epoch."""
+    """A batch with a new epoch that is rejected for its sequence number does not fence the old epoch."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     refused = producer.send(topic, b"x", sequence=5, producer_epoch=4)
@@ -238,9 +238,9 @@ def test_a_refused_epoch_is_not_remembered(kafka: Kafka) -> None:
     assert producer.send(topic, b"b").error_code == 0
 
 
-@idempotence(versions="latest", why=f"{DUPLICATES}: of the same epoch alone")
+@idempotence(versions="latest", why=f"{DUPLICATES}: only within one epoch")
 def test_a_new_epoch_forgets_repetitions(kafka: Kafka) -> None:
-    """A batch with the sequences of one from the epoch before is no repetition of it."""
+    """A batch with a new epoch is not a duplicate of an old epoch's batch with the same sequence numbers."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a")
     assert producer.send(topic, b"a", sequence=0, producer_epoch=1).base_offset == 1
@@ -248,7 +248,7 @@ def test_a_new_epoch_forgets_repetitions(kafka: Kafka) -> None:
 
 @idempotence(versions="latest", why=f"{STATE}.checkProducerEpoch")
 def test_epochs_count_apart_in_each_partition(kafka: Kafka) -> None:
-    """A new epoch in one partition fences nothing in another."""
+    """A new epoch in one partition does not fence the old epoch in another partition."""
     topic, producer = kafka.topic(partitions=2), idempotent(kafka)
     producer.send(topic, b"a", partition=1)
     producer.send(topic, b"b", partition=0, producer_epoch=1)
@@ -258,7 +258,7 @@ def test_epochs_count_apart_in_each_partition(kafka: Kafka) -> None:
 @idempotence(versions="3+", why=DUPLICATES)
 @pytest.mark.parametrize("acks", [1, -1])
 def test_acks_do_not_matter(kafka: Kafka, acks: int) -> None:
-    """Sequences are checked and repetitions known with acks=1 as with acks=-1."""
+    """Sequence validation and duplicate detection apply with both acks=1 and acks=all."""
     topic, producer = kafka.topic(), idempotent(kafka)
     assert producer.send(topic, b"a", acks=acks).error_code == 0
     assert producer.send(topic, b"a", sequence=0, acks=acks).base_offset == 0
@@ -271,7 +271,7 @@ def test_acks_do_not_matter(kafka: Kafka, acks: int) -> None:
 @idempotence(versions="latest", why=DUPLICATES)
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])
 def test_compressed_batches(kafka: Kafka, codec: Codec) -> None:
-    """A compressed batch counts as many sequences as it has records, and is known when it comes again."""
+    """A compressed batch uses one sequence number per record, and its duplicate is recognized."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, *[b"abc"] * 20, codec=codec)
     assert producer.send(topic, b"d", codec=codec).base_offset == 20
@@ -281,7 +281,7 @@ def test_compressed_batches(kafka: Kafka, codec: Codec) -> None:
 
 @idempotence(versions="latest", why=STATE, also=(*ALSO, DeleteRecordsRequest))
 def test_deleted_records_leave_the_sequences(kafka: Kafka) -> None:
-    """DeleteRecords of all records does not make the partition forget the producer's sequences."""
+    """The partition keeps a producer's sequence state after DeleteRecords has deleted all of its records."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b")
     row = DeleteRecordsTopic(
@@ -302,7 +302,7 @@ def test_deleted_records_leave_the_sequences(kafka: Kafka) -> None:
     also=(*ALSO, ProduceRequest),
 )
 def test_producer_fields_are_stored(kafka: Kafka) -> None:
-    """A consumer sees the producer's id, epoch and first sequence as they were sent."""
+    """Fetch returns each batch with the producer ID, epoch and base sequence that the producer sent."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.send(topic, b"a", b"b", producer_epoch=4)
     producer.send(topic, b"c", producer_epoch=4)

@@ -1,4 +1,4 @@
-"""A transaction that its producer leaves open is aborted by the coordinator, and the producer fenced."""
+"""Transaction timeouts: the coordinator aborts the transaction and fences its producer."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ timely = partial(
 
 
 def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
-    """A topic with one batch of a transaction that the coordinator has aborted, and the producer."""
+    """Write one batch in a transaction, wait until it times out, and return the topic and the producer."""
     topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_MS)
     producer.write(topic, b"a")
     producer.wait_state("CompleteAbort")
@@ -46,7 +46,7 @@ def timed_out(kafka: Kafka) -> tuple[Topic, Producer]:
 
 @timely()
 def test_a_transaction_that_is_left_open(kafka: Kafka) -> None:
-    """After its timeout a transaction is aborted, and the epoch raised."""
+    """When a transaction times out, the coordinator aborts it and bumps the producer epoch."""
     topic, producer = kafka.topic(), transactional(kafka, timeout_ms=SHORT_MS)
     producer.write(topic, b"a")
     row = producer.wait_state("CompleteAbort")
@@ -64,7 +64,7 @@ def test_a_transaction_that_is_left_open(kafka: Kafka) -> None:
     needs=TIMELY,
 )
 def test_a_commit_that_comes_too_late(kafka: Kafka, version: int) -> None:
-    """The commit of a transaction that timed out answers PRODUCER_FENCED, below v2 INVALID_PRODUCER_EPOCH."""
+    """Up to v4, committing a timed-out transaction returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before v2."""
     _, producer = timed_out(kafka)
     code = ErrorCode.PRODUCER_FENCED if version >= 2 else ErrorCode.INVALID_PRODUCER_EPOCH
     assert producer.end(True).error_code == code
@@ -74,13 +74,13 @@ def test_a_commit_that_comes_too_late(kafka: Kafka, version: int) -> None:
     EndTxnRequest,
     versions="5+",
     feature="transactions v2",
-    why="KIP-890; the timeout raises the epoch as an end would",
+    why="KIP-890: a timeout bumps the epoch as an abort does",
     also=TRANSACTION_APIS,
     needs=TIMELY,
 )
 @pytest.mark.parametrize("committed", [True, False])
 def test_an_end_that_comes_too_late(kafka: Kafka, committed: bool) -> None:
-    """From v5 on an abort after the timeout is a retry and brings the next epoch, a commit answers INVALID_TXN_STATE."""
+    """From v5, aborting a timed-out transaction succeeds with the bumped epoch, and committing returns INVALID_TXN_STATE."""
     _, producer = timed_out(kafka)
     answer = producer.end(committed)
     assert answer.error_code == (ErrorCode.INVALID_TXN_STATE if committed else 0)
@@ -89,14 +89,14 @@ def test_an_end_that_comes_too_late(kafka: Kafka, committed: bool) -> None:
 
 @timely()
 def test_a_batch_that_comes_too_late(kafka: Kafka) -> None:
-    """A further batch of a transaction that timed out answers INVALID_PRODUCER_EPOCH."""
+    """Producing to a timed-out transaction returns INVALID_PRODUCER_EPOCH."""
     topic, producer = timed_out(kafka)
     assert producer.send(topic, b"b").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
 
 
 @timely()
 def test_a_new_start_after_the_timeout(kafka: Kafka) -> None:
-    """After a timeout InitProducerId without epoch goes on: same id, an epoch above, and it can write."""
+    """After a timeout, InitProducerId returns the same producer ID with a higher epoch, and new transactions succeed."""
     topic, producer = timed_out(kafka)
     again = producer.again()
     assert (again.id, again.epoch) == (producer.id, producer.epoch + 2)
@@ -107,7 +107,7 @@ def test_a_new_start_after_the_timeout(kafka: Kafka) -> None:
 
 @timely(also=(*TRANSACTION_APIS, AddOffsetsToTxnRequest, TxnOffsetCommitRequest, OffsetFetchRequest))
 def test_offsets_of_a_transaction_that_timed_out(kafka: Kafka) -> None:
-    """Pending offsets are dropped by the timeout, and the group's offset is stable again."""
+    """A timeout discards the transaction's pending offsets, and OffsetFetch with require_stable succeeds again."""
     topic, group = kafka.topic(), kafka.group()
     producer = transactional(kafka, timeout_ms=SHORT_MS)
     assert producer.add_offsets(group) == 0
@@ -124,7 +124,7 @@ def test_offsets_of_a_transaction_that_timed_out(kafka: Kafka) -> None:
 
 @timely()
 def test_an_idle_producer_is_left_alone(kafka: Kafka) -> None:
-    """Without an open transaction nothing times out: another one's abort passes, and the epoch stays."""
+    """The transaction timeout does not apply to a producer with no open transaction, which keeps its state and epoch."""
     topic, idle, busy = (
         kafka.topic(),
         transactional(kafka, timeout_ms=1),

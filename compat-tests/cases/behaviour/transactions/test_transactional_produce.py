@@ -1,6 +1,6 @@
-"""Produce inside of transactions: who may write, and what the partition checks.
+"""Transactional Produce: partition verification, fencing and sequence checks.
 
-Up to v11 a partition has to be added first. From v12 on (KIP-890) the leader adds it itself.
+Up to v11, the client must add a partition to the transaction first. From v12 (KIP-890), the leader adds it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ VERIFICATION = "KIP-890; ReplicaManager.maybeSendPartitionsToTransactionCoordina
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 def test_several_batches(kafka: Kafka) -> None:
-    """Batches of a transaction follow each other by their sequences and are committed together."""
+    """The batches of a transaction get consecutive offsets and become visible together when it commits."""
     topic, producer = kafka.topic(), transactional(kafka)
     offsets = [producer.write(topic, *values) for values in ([b"a"], [b"b", b"c"], [b"d"])]
     assert offsets == [0, 1, 3]
@@ -37,7 +37,7 @@ def test_several_batches(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3-10", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_a_partition_that_was_not_added(kafka: Kafka) -> None:
-    """Up to v10 a batch for a partition that was not added answers INVALID_TXN_STATE and is not stored."""
+    """Up to v10, a batch for a partition that is not in the transaction returns INVALID_TXN_STATE and is not appended."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.add(topic, 1)
     wanted = ErrorCode.INVALID_TXN_STATE
@@ -47,7 +47,7 @@ def test_a_partition_that_was_not_added(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="11", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_a_partition_that_was_not_added_is_abortable(kafka: Kafka) -> None:
-    """In v11 a batch for a partition that was not added answers TRANSACTION_ABORTABLE and is not stored."""
+    """In v11, a batch for a partition that is not in the transaction returns TRANSACTION_ABORTABLE and is not appended."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.add(topic, 1)
     wanted = ErrorCode.TRANSACTION_ABORTABLE
@@ -57,7 +57,7 @@ def test_a_partition_that_was_not_added_is_abortable(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="12+", feature="transactions v2", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_the_leader_adds_the_partition(kafka: Kafka) -> None:
-    """From v12 on a batch adds its partition to the transaction, and opens one if none is open."""
+    """From v12, Produce adds its partition to the transaction implicitly and starts the transaction if necessary."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     assert producer.send(topic, b"a").error_code == 0
     assert producer.send(topic, b"b", partition=1).error_code == 0
@@ -70,7 +70,7 @@ def test_the_leader_adds_the_partition(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="12+", feature="transactions v2", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_without_adding_from_one_transaction_to_the_next(kafka: Kafka) -> None:
-    """From v12 on transactions follow each other with nothing but Produce and EndTxn."""
+    """From v12, a producer can run consecutive transactions with only Produce and EndTxn."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.send(topic, b"a")
     producer.commit()
@@ -83,7 +83,7 @@ def test_without_adding_from_one_transaction_to_the_next(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="12+", feature="transactions v2", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_two_partitions_in_one_request(kafka: Kafka) -> None:
-    """From v12 on one request may open the transaction in several partitions."""
+    """From v12, one Produce request can start a transaction in several partitions."""
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     request = produce_request(topic, producer.batch(b"a"), 0, transactional_id=producer.transactional_id)
     request.topic_data[0].partition_data += (
@@ -97,7 +97,7 @@ def test_two_partitions_in_one_request(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_an_unknown_transactional_id(kafka: Kafka) -> None:
-    """A transactional id that nobody initialized answers INVALID_PRODUCER_ID_MAPPING."""
+    """An uninitialized transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     topic, producer = kafka.topic(), idempotent(kafka)
     producer.transactional_id = kafka.transactional_id()
     assert producer.send(topic, b"x").error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
@@ -106,7 +106,7 @@ def test_an_unknown_transactional_id(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_another_producer_id(kafka: Kafka) -> None:
-    """A producer id that is not that of the transactional id answers INVALID_PRODUCER_ID_MAPPING."""
+    """A producer ID that does not belong to the transactional ID returns INVALID_PRODUCER_ID_MAPPING."""
     topic, producer, other = kafka.topic(), transactional(kafka), idempotent(kafka)
     producer.add(topic)
     refused = producer.send(topic, b"x", producer_id=other.id)
@@ -115,7 +115,7 @@ def test_another_producer_id(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_an_epoch_that_does_not_exist_yet(kafka: Kafka) -> None:
-    """An epoch above that of the transactional id answers INVALID_PRODUCER_EPOCH."""
+    """An epoch above the transactional ID's current epoch returns INVALID_PRODUCER_EPOCH."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add(topic)
     assert producer.send(topic, b"x", producer_epoch=1).error_code == ErrorCode.INVALID_PRODUCER_EPOCH
@@ -130,7 +130,7 @@ def test_an_epoch_that_does_not_exist_yet(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_two_producers_in_one_request(kafka: Kafka) -> None:
-    """Transactional batches of two producer ids in one request answer INVALID_PRODUCER_ID_MAPPING; neither is stored."""
+    """Transactional batches from two producer IDs in one request return INVALID_PRODUCER_ID_MAPPING and are not appended."""
     topic, one, two = kafka.topic(partitions=2), transactional(kafka), transactional(kafka)
     one.add(topic, 0)
     two.add(topic, 1)
@@ -151,7 +151,7 @@ def test_two_producers_in_one_request(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_a_plain_batch_in_the_middle(kafka: Kafka) -> None:
-    """A batch of the producer that is not transactional, while its transaction is open, answers INVALID_TXN_STATE."""
+    """A non-transactional batch from a producer with an open transaction returns INVALID_TXN_STATE."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert producer.send(topic, b"x", attributes=0).error_code == ErrorCode.INVALID_TXN_STATE
@@ -166,7 +166,7 @@ def test_a_plain_batch_in_the_middle(kafka: Kafka) -> None:
     also=TRANSACTION_APIS,
 )
 def test_a_repetition_in_the_transaction(kafka: Kafka) -> None:
-    """A batch of the open transaction sent again is answered with its own offset and stored once."""
+    """A duplicate batch in an open transaction succeeds with the original base offset and is not appended again."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.write(topic, b"b")
@@ -178,7 +178,7 @@ def test_a_repetition_in_the_transaction(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 def test_a_gap_in_the_transaction(kafka: Kafka) -> None:
-    """A gap in the sequences answers OUT_OF_ORDER_SEQUENCE_NUMBER; the transaction stays open and can be aborted."""
+    """A sequence gap returns OUT_OF_ORDER_SEQUENCE_NUMBER, and the transaction can still be aborted."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert producer.send(topic, b"x", sequence=2).error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -188,7 +188,7 @@ def test_a_gap_in_the_transaction(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3-10", feature="transactions", why=VERIFICATION, also=TRANSACTION_APIS)
 def test_a_late_repetition(kafka: Kafka) -> None:
-    """A batch that comes again after the commit, its epoch still the same, is not in a transaction: INVALID_TXN_STATE."""
+    """Up to v10, a duplicate batch that arrives after the commit, with an unchanged epoch, returns INVALID_TXN_STATE."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.commit(version=4)
@@ -201,11 +201,11 @@ def test_a_late_repetition(kafka: Kafka) -> None:
     ProduceRequest,
     versions="12+",
     feature="transactions v2",
-    why="KIP-890: an epoch a transaction",
+    why="KIP-890: each transaction has its own epoch",
     also=TRANSACTION_APIS,
 )
 def test_a_late_repetition_in_the_old_epoch(kafka: Kafka) -> None:
-    """A batch that comes again after the epoch was raised by the commit answers INVALID_PRODUCER_EPOCH."""
+    """From v12, a duplicate batch that arrives after the commit has bumped the epoch returns INVALID_PRODUCER_EPOCH."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.send(topic, b"a")
     producer.commit()
@@ -217,7 +217,7 @@ def test_a_late_repetition_in_the_old_epoch(kafka: Kafka) -> None:
 @case(ProduceRequest, versions="3-11", feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("sequence", [3, 2**31 - 1])
 def test_the_first_batch_in_a_partition(kafka: Kafka, sequence: int) -> None:
-    """Up to v11, in a partition that does not know the producer, its first batch may have any sequence."""
+    """Up to v11, a transactional producer that is new to the partition can start at any sequence number."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add(topic)
     assert producer.send(topic, b"a", sequence=sequence).error_code == 0
@@ -232,7 +232,9 @@ def test_the_first_batch_in_a_partition(kafka: Kafka, sequence: int) -> None:
 )
 @pytest.mark.parametrize("sequence", [3, 2**31 - 1])
 def test_the_first_batch_of_an_epoch_in_a_partition(kafka: Kafka, sequence: int) -> None:
-    """From v12 on the first sequence in a partition must be 0, known producer or not: OUT_OF_ORDER_SEQUENCE_NUMBER."""
+    """From v12, a transactional producer's first batch in a partition returns OUT_OF_ORDER_SEQUENCE_NUMBER unless its
+    sequence is 0.
+    """
     topic, producer = kafka.topic(), transactional(kafka)
     refused = producer.send(topic, b"a", sequence=sequence)
     assert refused.error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -247,7 +249,7 @@ def test_the_first_batch_of_an_epoch_in_a_partition(kafka: Kafka, sequence: int)
     also=(*TRANSACTION_APIS, DescribeProducersRequest),
 )
 def test_the_partition_knows_where_it_began(kafka: Kafka) -> None:
-    """DescribeProducers shows where the open transaction began, and after its end the coordinator's epoch instead."""
+    """DescribeProducers returns an open transaction's start offset, and after the commit -1 and the coordinator epoch."""
     topic, producer = kafka.topic(), transactional(kafka)
     kafka.produce(topic, b"plain")
     producer.write(topic, b"a")
@@ -264,7 +266,7 @@ def test_the_partition_knows_where_it_began(kafka: Kafka) -> None:
 @case(ProduceRequest, versions="3+", feature="transactions", why=APPEND, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("acks", [1, 0])
 def test_acks_in_a_transaction(kafka: Kafka, acks: int) -> None:
-    """The broker takes transactional batches with any acks; only the client libraries insist on acks=all."""
+    """The broker accepts transactional batches with acks=0 or acks=1. Only client libraries require acks=all."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.add(topic)
     request = produce_request(
