@@ -170,7 +170,7 @@ class Connection:
             if len(data) < 4:
                 self._first_bytes = data
                 return
-            response = fourletter.respond(self.server, data[:4])
+            response = fourletter.respond(self.server, self.server.limits, data[:4])
             if response is not None:
                 self.tell(response.encode())
                 self._over = True

@@ -15,8 +15,9 @@ from zk.sessions import session_timeout_range
 
 if TYPE_CHECKING:
     from zk.connection import Connection
-    from zk.server import Server
+    from zk.server import Limits, Server
 
+NOT_SERVING = "This ZooKeeper instance is not currently serving requests\n"
 VERSION = "3.9.3-pykbroker"  # Tools choose their commands by this version.
 
 
@@ -142,12 +143,18 @@ COMMANDS: dict[bytes, Callable[[Server], str]] = {
 }
 
 
-def respond(server: Server, first_bytes: bytes) -> str | None:
-    """Return the response to a four-letter command, or None if the bytes are not one."""
+def respond(server: Server | None, limits: Limits, first_bytes: bytes) -> str | None:
+    """Return the response to a four-letter command, or None if the bytes are not one.
+
+    `server` is None for a member of an ensemble that neither leads nor follows. Such a member still answers `ruok`,
+    because a health check may have to pass before the other members are started.
+    """
     command = COMMANDS.get(first_bytes)
     if command is None:
         return None
-    word, allowed = first_bytes.decode(), server.limits.four_letter_words
+    word, allowed = first_bytes.decode(), limits.four_letter_words
     if allowed is not None and word not in allowed:
         return f"{word} is not executed because it is not in the whitelist.\n"  # ZooKeeper's exact text
+    if server is None:
+        return "imok" if word == "ruok" else NOT_SERVING
     return command(server)

@@ -21,6 +21,7 @@ watch, therefore happens in the call's `on_response` callback, and not in the ca
 
 from __future__ import annotations
 
+import ssl
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -174,7 +175,8 @@ class Link:
     def trouble(self) -> str:
         """A description of why there is no connection."""
         known = [each for each in self._addresses if each in self._connect_errors]
-        reasons = [f"{each.host}:{each.port}: {self._connect_errors[each]}" for each in known]
+        errors = {f"{each.host}:{each.port}: ": self._connect_errors[each] for each in known}
+        reasons = [prefix + error.removeprefix(prefix) for prefix, error in errors.items()]
         return "; ".join(reasons) or "no server has responded yet"
 
     # -- for callers
@@ -516,6 +518,8 @@ def _describe_failure(error: BaseException) -> str:
         cause = cause.exceptions[0]
     if isinstance(cause, ConnectionRefusedError):
         return "Connection refused"  # The text on Windows would be "Unknown error".
+    if isinstance(cause, ssl.SSLError) and getattr(cause, "reason", None):
+        return f"TLS failed: {getattr(cause, 'verify_message', cause.reason)}"
     text = getattr(cause, "strerror", None) or str(cause) or CLOSED_BY_SERVER
     return str(text).rpartition("): ")[2]  # Remove the address that Trio prepends.
 

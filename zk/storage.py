@@ -217,7 +217,7 @@ class Storage:
                     raise  # The error may be transient.
                 if not is_logged and logged_from is not None:
                     raise self._corrupt(
-                        f"{name} cannot be read ({error}), and the log begins behind it"
+                        f"{name} cannot be read ({error}), and the log begins after it"
                     ) from None
                 bad.append(f"{name}: {error}")
                 logger.warning(

@@ -52,7 +52,8 @@ def open_replica(world: World, plan: ZooKeeperPlan) -> Replica:
     """Open the server's data, and write `myid` if the ID came from the environment. Raise StartError."""
     files = with_log_directory(world.files, plan.data_dir, plan.log_dir)
     open_files = partial(open_database, plan.data_dir, world, "always", log_directory=plan.log_dir)
-    with opening(plan.data_dir):
+    fix = "If a majority of the servers is running, move version-2 away, and this server copies their data"
+    with opening(plan.data_dir, fix):
         replica = Replica(files, open_files, SNAPSHOT_EVERY)
         if not world.files.exists(f"{plan.data_dir}/myid"):
             world.files.atomic_write(f"{plan.data_dir}/myid", f"{plan.server_id}\n".encode())
@@ -99,7 +100,7 @@ async def run_quorum_peer(
     async def serve(server: QuorumServer | None) -> None:
         """Serve the client port for one term, or reject clients between terms."""
         if server is None:
-            await trio.serve_listeners(reject_client, [clients])
+            await trio.serve_listeners(partial(reject_client, limits), [clients])
         elif tls is None:
             await server.run(port=port, poller=poller)
         else:

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import trio
 
+from zk import fourletter
+from zk.server import Limits
+
 READ_TIMEOUT_S = 1.0
-NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 
 
-async def reject_client(stream: trio.abc.Stream) -> None:
-    """Give the reason to a four-letter command, and nothing to a client, whose first bytes are a length."""
+async def reject_client(limits: Limits, stream: trio.abc.Stream) -> None:
+    """Respond to a four-letter command, and close any other connection without a response."""
     try:
         with trio.move_on_after(READ_TIMEOUT_S):
-            if (await stream.receive_some(4)).isalpha():
-                await stream.send_all(NOT_SERVING)
+            response = fourletter.respond(None, limits, bytes(await stream.receive_some(4)))
+            if response is not None:
+                await stream.send_all(response.encode())
                 await stream.aclose()
     except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
         pass

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import ssl
 
 import trio
 
@@ -55,4 +56,6 @@ def describe(error: BaseException) -> str:
         return "timed out"
     if isinstance(error, ConnectionRefusedError):
         return "connection refused"
+    if isinstance(error, ssl.SSLError) and getattr(error, "reason", None):
+        return f"TLS failed: {getattr(error, 'verify_message', error.reason)}"
     return getattr(error, "strerror", None) or str(error) or "connection closed"

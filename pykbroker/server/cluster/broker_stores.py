@@ -37,6 +37,9 @@ RESERVE_BYTES = 256 * 1024
 # The limit for a ZooKeeper client's transaction. One of this size blocks the broker's event loop for about 30 ms.
 MOST_OPERATIONS = 1000
 DATABASE_THREADS = 2  # A sync and a snapshot never wait for the shared worker threads.
+RECOVER = (
+    "For a broker's embedded metadata, `pykbroker recover --data-dir DIR` rebuilds the topics from their logs"
+)
 
 
 class BrokerStore:
@@ -246,14 +249,13 @@ async def serve_many(
 
 
 @contextmanager
-def opening(directory: str) -> Iterator[None]:
-    """Convert any failure to open the store into a StartError that gives the fix."""
+def opening(directory: str, fix: str = RECOVER) -> Iterator[None]:
+    """Convert any failure to open the store into a StartError. `fix` is the advice for a corrupt store."""
     try:
         yield
     except DirectoryInUse as error:
         raise StartError(str(error), ExitCode.TEMPFAIL) from error
     except CorruptStore as error:
-        fix = "For a broker's embedded metadata, `pykbroker recover --data-dir DIR` rebuilds the topics from their logs"
         raise StartError(f"{error}. {fix}", ExitCode.DATAERR) from error
     except StoreOpenError as error:
         raise StartError(str(error), ExitCode.DATAERR) from error

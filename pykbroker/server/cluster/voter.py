@@ -127,7 +127,7 @@ class QuorumVoter:
 
         async def serve(server: QuorumServer | None) -> None:
             if server is None:
-                await trio.serve_listeners(reject_client, [port.clients])
+                await trio.serve_listeners(partial(reject_client, self._ensemble.limits), [port.clients])
             else:
                 await server.run([port.clients])
 

@@ -51,8 +51,8 @@ BUGS = (
         (
             Edit(
                 "zk/decisions.py",
-                "return CheckTxn(operation.path, _next_version(facts.version, operation.version, operation.path))",
-                "return CheckTxn(operation.path, facts.version)",
+                "return CheckTxn(operation.path, _next_version(state.version, operation.version, operation.path))",
+                "return CheckTxn(operation.path, state.version)",
             ),
         ),
     ),

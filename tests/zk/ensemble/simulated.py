@@ -136,7 +136,7 @@ class Server:
 
         async def serve(server: QuorumServer | None) -> None:
             if server is None:
-                await trio.serve_listeners(reject_client, [port.clients])
+                await trio.serve_listeners(partial(reject_client, LIMITS), [port.clients])
             if disk is self.disk:
                 invariants.check_serving(self, server)
                 self.serving = server

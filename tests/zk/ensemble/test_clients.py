@@ -11,6 +11,7 @@ from zk import schemas
 from zk.access import MAX_CREDENTIAL_LENGTH, digest_id
 from zk.data import Acl, KeeperState, Perms, WatchEvent
 from zk.errors import AuthFailed, BadArguments, BadVersion, MultiError, NoAuth, NodeExists
+from zk.fourletter import NOT_SERVING
 from zk.link import Credential
 from zk.operations import Create, SetData
 from zk.proto import Op
@@ -189,3 +190,17 @@ async def test_old_connection_cannot_write_after_its_session_has_moved(ensemble:
     assert await old.frame() is None
     await create(new, "/new")
     assert all(each.paths == {"/new"} for each in await ensemble.roles())
+
+
+@pytest.mark.parametrize(("command", "response"), [(b"ruok", b"imok"), (b"srvr", NOT_SERVING.encode())])
+@with_ensemble()
+async def test_server_without_a_quorum_is_alive_but_not_serving(
+    ensemble: Ensemble, command: bytes, response: bytes
+) -> None:
+    survivor, *others = await ensemble.roles()
+    for server in others:
+        server.kill()
+    await ensemble.until(lambda: survivor.serving is None)
+    stream = await ensemble.world.host("client").world.network.connect(survivor.name, PORT)
+    await stream.send_all(command)
+    assert await stream.receive_some() == response

@@ -78,7 +78,7 @@ def test_log_is_not_replayed_without_the_snapshot_that_precedes_it() -> None:
     replica.database.begin_epoch(2)
     replica.database.submit(Create("/c"), 1)
     disk.atomic_write("/zk/version-2/snapshot.1", b"damaged")
-    with pytest.raises(CorruptStore, match="the log begins behind it"):
+    with pytest.raises(CorruptStore, match="the log begins after it"):
         replica_on(disk.after_kill())
 
 
