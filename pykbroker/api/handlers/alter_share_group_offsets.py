@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pykbroker.api.context import Context
 from pykbroker.api.sharing import check_served
+from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.share.commands import MoveShareGroup
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -20,15 +23,33 @@ async def handle(ctx: Context, request: AlterShareGroupOffsetsRequest) -> AlterS
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
     image = ctx.broker.metadata.image
-    offsets: dict[bytes, dict[int, int]] = {}
+    offsets = await ctx.compute(existing_offsets, image, request)
+    errors = await ctx.broker.groups.submit(request.group_id, MoveShareGroup(request.group_id, offsets))
+    if isinstance(errors, ErrorCode):
+        return refuse(ctx, request, ApiError(errors))
+    return await ctx.compute(build_response, image, request, offsets, errors)
+
+
+StartOffsets = dict[bytes, dict[int, int]]
+"""The requested start offsets of the partitions that exist, by topic ID and partition index."""
+
+
+def existing_offsets(image: ClusterImage, request: AlterShareGroupOffsetsRequest) -> StartOffsets:
+    offsets: StartOffsets = {}
     for topic in request.topics:
         for each in topic.partitions:
             if image.partition(topic.topic_name, each.partition_index) is not None:
                 topic_id = image.topics[topic.topic_name].topic_id
                 offsets.setdefault(topic_id, {})[each.partition_index] = each.start_offset
-    errors = await ctx.broker.groups.submit(request.group_id, MoveShareGroup(request.group_id, offsets))
-    if isinstance(errors, ErrorCode):
-        return refuse(ctx, request, ApiError(errors))
+    return offsets
+
+
+def build_response(
+    image: ClusterImage,
+    request: AlterShareGroupOffsetsRequest,
+    offsets: StartOffsets,
+    errors: Mapping[tuple[bytes, int], ErrorCode],
+) -> AlterShareGroupOffsetsResponse:
     responses = []
     for topic in request.topics:
         topic_image = image.topics.get(topic.topic_name)

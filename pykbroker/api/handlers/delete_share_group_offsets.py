@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pykbroker.api.context import Context
 from pykbroker.api.sharing import check_served
+from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.share.commands import ForgetShareOffsets
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -18,16 +21,22 @@ async def handle(ctx: Context, request: DeleteShareGroupOffsetsRequest) -> Delet
     check_served(ctx)
     if not request.group_id:
         raise ApiError(ErrorCode.INVALID_GROUP_ID)
-    topics = ctx.broker.metadata.image.topics
-    ids = {
-        topic.topic_name: topics[topic.topic_name].topic_id
-        for topic in request.topics
-        if topic.topic_name in topics
-    }
+    ids = await ctx.compute(existing_topic_ids, ctx.broker.metadata.image, request)
     command = ForgetShareOffsets(request.group_id, tuple(ids.values()))
     codes = await ctx.broker.groups.submit(request.group_id, command)
     if isinstance(codes, ErrorCode):
         return refuse(ctx, request, ApiError(codes))
+    return await ctx.compute(build_response, request, ids, codes)
+
+
+def existing_topic_ids(image: ClusterImage, request: DeleteShareGroupOffsetsRequest) -> dict[str, bytes]:
+    names = (topic.topic_name for topic in request.topics)
+    return {name: image.topics[name].topic_id for name in names if name in image.topics}
+
+
+def build_response(
+    request: DeleteShareGroupOffsetsRequest, ids: Mapping[str, bytes], codes: Mapping[bytes, ErrorCode]
+) -> DeleteShareGroupOffsetsResponse:
     responses = []
     for topic in request.topics:
         topic_id = ids.get(topic.topic_name, bytes(16))
