@@ -122,18 +122,18 @@ class OfferedMechanisms:
     def _prepare(self) -> None:
         """Prepare new and changed mechanisms, and stop the tasks of replaced ones. Raise ConfigError if one is invalid."""
         config = self._config()
-        prepared = {}
-        for name in self._enabled_names(config):
-            before, jaas = self._prepared.get(name), self._jaas(config, name)
-            prepared[name] = (
-                before
-                if before is not None and before.jaas == jaas
-                else self._prepare_mechanism(config, name)
-            )
-        for name, before in self._prepared.items():
-            if prepared.get(name) is not before:
-                for task in before.tasks:
-                    task.cancel()
+        prepared: dict[str, Ready] = {}
+        try:
+            for name in self._enabled_names(config):
+                before, jaas = self._prepared.get(name), self._jaas(config, name)
+                is_unchanged = before is not None and before.jaas == jaas
+                prepared[name] = (
+                    self._prepared[name] if is_unchanged else self._prepare_mechanism(config, name)
+                )
+        except ConfigError:
+            cancel_tasks(prepared, keep=self._prepared)
+            raise
+        cancel_tasks(self._prepared, keep=prepared)
         self._prepared = prepared
 
     def _prepare_mechanism(self, config: BrokerConfig, name: str) -> Ready:
@@ -148,6 +148,13 @@ class OfferedMechanisms:
 
         begin = self._create_factory(config, name, start)
         return Ready(self._jaas(config, name), begin, tasks)
+
+
+def cancel_tasks(mechanisms: Mapping[str, Ready], keep: Mapping[str, Ready]) -> None:
+    for name, mechanism in mechanisms.items():
+        if keep.get(name) is not mechanism:
+            for task in mechanism.tasks:
+                task.cancel()
 
 
 async def run_within(scope: trio.CancelScope, task: Task) -> None:
