@@ -1,6 +1,6 @@
-"""Runs many histories of a cluster, each from its seed: python -m tests.simulation --seeds 1-1000.
+"""Run the deterministic cluster simulation: python -m tests.simulation --seeds 1-1000.
 
-Of a seed that fails it finds the shortest plan that still does, and tells it as a story.
+If a seed fails, the simulation shrinks its plan and prints a timeline of the failure. See docs/simulation.md.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import gc
 import os
+import shlex
 import sys
 from collections.abc import Iterable
 from functools import partial
@@ -26,21 +27,45 @@ def options() -> argparse.ArgumentParser:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--seeds", default="1-100", help="FIRST-LAST")
-    parser.add_argument("--seed", type=int, help="only this one")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes")
-    parser.add_argument("--troubles", type=int, default=MOST_TROUBLES, help="how many at most in each run")
-    parser.add_argument("--kind", action="append", choices=KINDS, help="only such troubles", metavar="KIND")
     parser.add_argument(
-        "--without", nargs="+", default=[], metavar="PART", help="numbers of troubles and names of clients"
+        "--seeds", default="1-100", metavar="FIRST-LAST", help="the seeds to run (default: 1-100)"
     )
-    parser.add_argument("--trace", action="store_true", help="tell everything, and at once")
-    parser.add_argument("--planted", nargs="*", metavar="BUG", help="which planted bugs do these seeds find?")
+    parser.add_argument("--seed", type=int, help="run only this seed")
+    parser.add_argument(
+        "--jobs", type=int, default=os.cpu_count(), help="the number of processes (default: one per CPU)"
+    )
+    parser.add_argument(
+        "--faults",
+        type=int,
+        default=MOST_TROUBLES,
+        help="the maximum number of main faults in a run (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--kind",
+        action="append",
+        choices=KINDS,
+        metavar="KIND",
+        help=f"inject only this kind of fault; can be repeated. The kinds are: {'; '.join(KINDS)}",
+    )
+    parser.add_argument(
+        "--without",
+        nargs="+",
+        default=[],
+        metavar="PART",
+        help=f"remove faults (by number) or clients from the plan. The clients are: {', '.join(CLIENTS)}",
+    )
+    parser.add_argument("--trace", action="store_true", help="print every event as it happens")
+    parser.add_argument(
+        "--mutants",
+        nargs="*",
+        metavar="NAME",
+        help="report which of these mutants (default: all) the seeds detect",
+    )
     return parser
 
 
-def tell(found: Outcome) -> None:
-    """The shortest plan that fails like this one."""
+def tell(found: Outcome, given: argparse.Namespace) -> None:
+    """Shrink the plan of a failed run, and print its timeline and the command that reproduces it."""
     plan, short = found.plan, shortest(found)
     kept = {*short.clients, *(str(each.number) for each in short.troubles)}
     left_out = [
@@ -48,21 +73,32 @@ def tell(found: Outcome) -> None:
     ]
     story = Story()
     failed = outcome(short, story)
-    print(f"\nThe shortest plan of seed {plan.seed} that fails:\n")
+    print(f"\nTimeline of the smallest failing plan of seed {plan.seed}:\n")
     for line in story.about(str(failed.failure)):
         print(line)
-    without = f" --without {' '.join(left_out)}" if left_out else ""
-    print(f"\n{failed.failure}\n\nOnce more: python -m tests.simulation --seed {plan.seed}{without}")
+    print(f"\n{failed.failure}\n\nTo reproduce: {command_for(plan.seed, given, left_out)}")
+
+
+def command_for(seed: int, given: argparse.Namespace, left_out: Iterable[str]) -> str:
+    """Return the command that runs the seed without `left_out`. It repeats every option that affects the plan."""
+    words = ["python", "-m", "tests.simulation", "--seed", str(seed)]
+    if given.faults != MOST_TROUBLES:
+        words += "--faults", str(given.faults)
+    for kind in given.kind or ():
+        words += "--kind", kind
+    if without := [*given.without, *left_out]:
+        words += "--without", *without
+    return shlex.join(words)
 
 
 def spare_the_collector() -> None:
-    """What is loaded stays, and a run leaves 20,000 objects at most: by default they are looked at thirty times."""
+    """Make garbage collection rare. A run leaves at most 20,000 objects, which the defaults would scan thirty times."""
     gc.freeze()
     gc.set_threshold(50_000)
 
 
 def outcomes(plans: Iterable[Plan], jobs: int) -> Iterable[Outcome]:
-    """In the order of the plans."""
+    """Run the plans and yield their outcomes in the same order."""
     if jobs == 1:
         spare_the_collector()
         yield from map(outcome, plans)
@@ -77,11 +113,11 @@ def main() -> int:
     seeds = range(int(first), int(last or first) + 1)
     if given.seed is not None:
         seeds = range(given.seed, given.seed + 1)
-    if given.planted is not None:
+    if given.mutants is not None:
         from tests.simulation.planting import tell_found
 
-        return bool(tell_found(given.planted, seeds, given.jobs))
-    planned = partial(plan_of, kinds=given.kind or [*KINDS], clients=[*CLIENTS], most_troubles=given.troubles)
+        return bool(tell_found(given.mutants, seeds, given.jobs))
+    planned = partial(plan_of, kinds=given.kind or [*KINDS], clients=[*CLIENTS], most_troubles=given.faults)
     plans = [planned(seed).without(*given.without) for seed in seeds]
     if given.trace:
         return max(outcome(plan, Story(tells_all=True)).failure is not None for plan in plans)
@@ -92,12 +128,12 @@ def main() -> int:
             failed.append(each)
     if failed:
         print(f"{len(failed)} of {len(plans)} failed: {', '.join(str(each.plan.seed) for each in failed)}")
-        tell(failed[0])
+        tell(failed[0], given)
     return bool(failed)
 
 
 if __name__ == "__main__":
-    # The order of a set's strings depends on it, so every run has the same one, whatever is exported.
+    # The iteration order of a set of strings depends on the hash seed, so all runs must use the same one.
     if os.environ.get("PYTHONHASHSEED") != "0":
         os.execve(sys.executable, sys.orig_argv, os.environ | {"PYTHONHASHSEED": "0"})
     sys.exit(main())

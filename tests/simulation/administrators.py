@@ -1,12 +1,13 @@
-"""An administrator who makes topics, deletes them and moves partitions, whatever day it is.
+"""An admin client that creates topics, deletes them and reassigns partitions during the faults.
 
-Each topic of his has a producer for a while, which writes as everybody does. Then records are deleted up to some offset, or
-the whole topic is, or another one gets its name. What must hold at the end:
+Each of its topics has a producer for a while. The client then deletes records up to an offset, deletes the topic, or
+recreates it. At the end of the run:
 
-- a topic that he has not deleted has all that was acknowledged behind what he has deleted, unless it keeps nothing for long;
-- a topic that he has deleted is gone, and no broker keeps a log of it, unless the cluster has forgotten the deletion, or
-  another topic has its name before a broker has heard of that: then a log is set aside, since it may be the only copy;
-- partitions have gone where he has last moved them.
+- A remaining topic has every acknowledged record after the deleted ones, unless its retention is short.
+- A deleted topic is gone, and no broker has its log. The exceptions are that the cluster lost the deletion with its
+  metadata, or that the topic was recreated before a broker learned of the deletion. The broker then sets the log aside,
+  since it may be the only copy.
+- Each partition has the replicas of its last reassignment.
 """
 
 from __future__ import annotations
@@ -53,29 +54,27 @@ class Administrator(Patient):
 
     def __init__(self, scene: Scene) -> None:
         super().__init__(scene)
-        self._dice = random.Random(f"{scene.seed} administrator")
+        self._rng = random.Random(f"{scene.seed} administrator")
         self._moved: dict[str, None] = {}
         self._made: dict[str, Written] = {}
         self._times = Counter[str]()  # that a topic of each name was made
 
     async def run(self, until: trio.Event) -> None:
         while not until.is_set():
-            with trio.move_on_after(self._dice.uniform(0.5, 6)):
+            with trio.move_on_after(self._rng.uniform(0.5, 6)):
                 await until.wait()
-            name = self._dice.choice(NAMES)
-            if self._dice.random() < 0.3:
-                await self._move(
-                    self._dice.sample(range(3), self._dice.choice((2, 3, 3))), [await self._any()]
-                )
-            elif self._dice.random() < 0.2:
+            name = self._rng.choice(NAMES)
+            if self._rng.random() < 0.3:
+                await self._move(self._rng.sample(range(3), self._rng.choice((2, 3, 3))), [await self._any()])
+            elif self._rng.random() < 0.2:
                 await self._elect()
             elif name not in self._made:
                 await self._make(name)
-            elif self._dice.random() < 0.5:
+            elif self._rng.random() < 0.5:
                 await self._delete_records(name)
             else:
                 await self._delete(name)
-                if self._dice.random() < 0.5:
+                if self._rng.random() < 0.5:
                     await self._make(name)
 
     async def _controller(
@@ -95,21 +94,21 @@ class Administrator(Patient):
             await trio.sleep(PAUSE_S)
 
     async def _make(self, name: str) -> None:
-        is_kept = self._dice.random() < 0.6
+        is_kept = self._rng.random() < 0.6
         configs = [] if is_kept else [CreatableTopicConfig(name="retention.ms", value="1000")]
         wanted = CreatableTopic(name=name, num_partitions=1, replication_factor=3, configs=configs)
         found = await self._controller(
             "CreateTopics", 5, lambda answer: {each.error_code for each in answer.topics}, topics=[wanted]
         )
         if not found <= MADE:
-            raise Surprise(f"{name} cannot be made: {found}")
-        self._say(f"{name} is made")
+            raise Surprise(f"creating {name} failed: {found}")
+        self._say(f"created topic {name}")
         self._times[name] += 1
         producer, enough = Producer(self._scene, name, 0), trio.Event()
         self._made[name] = Written(producer.acknowledged, is_kept)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(producer.run, enough)
-            await trio.sleep(self._dice.uniform(0.2, 4))
+            await trio.sleep(self._rng.uniform(0.2, 4))
             enough.set()
 
     async def _delete(self, name: str) -> None:
@@ -136,19 +135,19 @@ class Administrator(Patient):
             topics=[DeleteTopicState(name=None, topic_id=topic_id)],
         )
         if not found <= GONE:
-            raise Surprise(f"{name} cannot be deleted: {found}")
-        self._say(f"{name} is deleted")
+            raise Surprise(f"deleting {name} failed: {found}")
+        self._say(f"deleted topic {name}")
         self._made.pop(name, None)
 
     async def _delete_records(self, name: str) -> None:
         written = self._made[name]
-        offset = self._dice.randint(written.start, len(written.acknowledged))
+        offset = self._rng.randint(written.start, len(written.acknowledged))
         partition = DeleteRecordsPartition(partition_index=0, offset=offset)
         written.start = offset
         topics = [DeleteRecordsTopic(name=name, partitions=[partition])]
         leader = await self._leader_now(name)
         answer = await self.ask(leader, "DeleteRecords", 2, topics=topics, timeout_ms=4_000)
-        self._say(f"{name} is deleted up to {offset}: {answer}")
+        self._say(f"deleted the records of {name} before offset {offset}: {answer}")
 
     async def _leader_now(self, name: str) -> int:
         """Now; topics of one name have nothing in common."""
@@ -163,8 +162,8 @@ class Administrator(Patient):
         known = None
         while known is None or not known.topics:
             await trio.sleep(PAUSE_S)
-            known = await self.ask(self._dice.randrange(3), "Metadata", 9, topics=None)
-        return self._dice.choice(sorted({each.name for each in known.topics} - {*NAMES, ALONE}))
+            known = await self.ask(self._rng.randrange(3), "Metadata", 9, topics=None)
+        return self._rng.choice(sorted({each.name for each in known.topics} - {*NAMES, ALONE}))
 
     async def _move(self, replicas: list[int], topics: Iterable[str]) -> None:
         """All partitions of each topic."""
@@ -175,7 +174,7 @@ class Administrator(Patient):
             while known is None or not known.topics[0].partitions:
                 await trio.sleep(PAUSE_S)
                 known = await self.ask(
-                    self._dice.randrange(3), "Metadata", 9, topics=[MetadataRequestTopic(name=name)]
+                    self._rng.randrange(3), "Metadata", 9, topics=[MetadataRequestTopic(name=name)]
                 )
             indexes = [each.partition_index for each in known.topics[0].partitions]
             partitions = [ReassignablePartition(partition_index=each, replicas=replicas) for each in indexes]
@@ -190,8 +189,8 @@ class Administrator(Patient):
             topics=rows,
         )
         if found != {ErrorCode.NONE}:
-            raise Surprise(f"{rows} cannot be moved: {found}")
-        self._say(f"{[each.name for each in rows]} go to {replicas}")
+            raise Surprise(f"reassigning {rows} failed: {found}")
+        self._say(f"reassigning {[each.name for each in rows]} to {replicas}")
 
     async def _elect(self) -> None:
         """The preferred leaders, wherever that can be."""
@@ -227,13 +226,13 @@ class Administrator(Patient):
         for name in set(NAMES) - self._made.keys():
             if any(name in broker.metadata.image.topics for broker in self._cluster.brokers.values()):
                 # The answer to a creation was late, or the znodes are older ones.
-                self._say(f"{name} is there again")
+                self._say(f"the deleted topic {name} has reappeared")
                 await self._delete(name)
         with trio.move_on_after(END_S):
             while self._left():  # noqa: ASYNC110 - brokers are looked at from outside
                 await trio.sleep(0.5)
         if left := self._left():
-            raise Surprise(f"these are logs of deleted topics: {left}")
+            raise Surprise(f"logs of deleted topics remain: {left}")
 
     def _left(self) -> list[str]:
         """Logs that no partition has."""

@@ -1,7 +1,7 @@
-"""What must be the same everywhere when everything is over: what brokers know of the cluster, and what is in the replicas.
+"""Check that the cluster has converged at the end of a run.
 
-A broker that has missed something goes on for long without anybody's notice, until it is elected or asked. So what each one
-takes for true is compared with the znodes, and the logs with each other.
+A broker that missed an update can go unnoticed until it is elected or queried. This module therefore compares each
+broker's metadata with the metadata store, and the replicas of each partition with each other.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ AGREED_S = 30.0  # within which the latest news reach everybody
 
 async def check_agreement(cluster: Cluster) -> None:
     """Raises: Surprise."""
-    await until_empty(lambda: different_views(cluster), "brokers know other things than the znodes say")
+    await until_empty(lambda: different_views(cluster), "the brokers' metadata differs from the store")
     await until_empty(lambda: differing_replicas(cluster), "these replicas differ")
 
 
@@ -38,7 +38,7 @@ async def until_empty(found: Callable[[], list[str]], told: str) -> None:
 
 def different_views(cluster: Cluster) -> list[str]:
     return [
-        f"{what} for broker {broker.id}: {known}, and {stored} stands there"
+        f"{what}: broker {broker.id} has {known}, the store has {stored}"
         for broker in cluster.brokers.values()
         for what, known, stored in views(cluster, broker)
         if known != stored
@@ -56,7 +56,7 @@ def views(cluster: Cluster, broker: Broker) -> Iterator[tuple[str, object, objec
     elected = None if controller is None else znodes.parse_controller(controller.data)
     yield "the controller", image.controller_id, elected
     gone = [each for each in image.topics if topic_id_of(cluster, each) is None]
-    yield "the topics that are gone", gone, []
+    yield "the deleted topics", gone, []
     for topic, index, state in partition_states(cluster):
         if topic_id_of(cluster, topic) is None or f"{znodes.DELETE_TOPICS}/{topic}" in nodes:
             continue
@@ -71,7 +71,7 @@ def views(cluster: Cluster, broker: Broker) -> Iterator[tuple[str, object, objec
         if broker.id == state["leader"] and known is not None:
             led = broker.replicas.partition(topic, index)
             epoch = version if led.followers is None else led.followers.partition_epoch
-            yield f"{topic}-{index}, which it leads,", (led.leader, led.leader_epoch, led.isr, epoch), stored
+            yield f"{topic}-{index} (as leader)", (led.leader, led.leader_epoch, led.isr, epoch), stored
 
 
 def differing_replicas(cluster: Cluster) -> list[str]:

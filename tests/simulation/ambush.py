@@ -1,9 +1,9 @@
-"""Requests of one kind that brokers send each other are late, or their answers are late or lost, and just then a broker has
-a short trouble.
+"""Delay or drop inter-broker requests of one type, and inject a short broker fault while one is in flight.
 
-Nearly all that brokers send are fetches, so a connection that stands still at a random time hardly ever holds a request for
-another ISR, or the markers of a transaction. Yet most guards are there for the day on which just such a request is late, and
-something else happens meanwhile. So the kind is chosen first, and the trouble waits until one of that kind is under way.
+Nearly all inter-broker requests are fetches, so a connection that stalls at a random time almost never holds an
+AlterPartition or WriteTxnMarkers request. Yet most of a broker's safety checks exist for the case that such a request
+is late while something else happens. This fault therefore chooses the request type first, and waits for a request of
+that type.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ SENDER, LEADER, FOLLOWER, OUTSIDER, ANYBODY = ROLES
 ROUNDS = (4, 6, 10)
 LATE = (0.3, 0.8)  # how many requests of that kind are
 LATE_S = (1.0, 3.0, 6.0, 12.0, 12.0)  # a machine that is started again is registered after some 8 s
-IS_LATE, HAS_NO_ANSWER = "is late", "gets no answer"
-FATES = (IS_LATE, IS_LATE, "has a late answer", "has a late answer", HAS_NO_ANSWER)
+IS_LATE, HAS_NO_ANSWER = "is delayed", "loses its response"
+FATES = (IS_LATE, IS_LATE, "has a delayed response", "has a delayed response", HAS_NO_ANSWER)
 # News and orders do harm by coming late, and a question by being granted while the one who asked does not know.
 TYPICAL_FATES = dict.fromkeys(("LeaderAndIsr", "UpdateMetadata", "WriteTxnMarkers"), IS_LATE)
 TYPICAL_FATES["AlterPartition"] = HAS_NO_ANSWER
@@ -46,7 +46,7 @@ class Ambush:
     def __init__(self, scene: Scene, links: Links, dice: random.Random, heal: Callable[[], None]) -> None:
         self._scene, self._cluster, self._say = scene, scene.cluster, scene.say
         self._network = scene.cluster.world.network
-        self._links, self._dice, self._heal = links, dice, heal
+        self._links, self._rng, self._heal = links, dice, heal
         topics = {TOPIC, *(topic for topic, _, _ in partition_states(self._cluster))}
         kinds = [each for each in KINDS if each.topic in topics]
         (self._kind,) = dice.choices(kinds, [each.weight for each in kinds])
@@ -56,7 +56,7 @@ class Ambush:
 
     async def run(self) -> None:
         try:
-            for _ in range(self._dice.choice(ROUNDS)):
+            for _ in range(self._rng.choice(ROUNDS)):
                 self._network.tap = self._see
                 lets_arrive = await self._round()
                 while lets_arrive and trio.current_time() < self._links.held_until:
@@ -70,16 +70,16 @@ class Ambush:
         if sender.peer_port != 9092 or start not in HOSTS or sender.far is None:
             return
         api = BY_KEY.get(int.from_bytes(data[4:6]))
-        if api is None or api.name not in self._kind.apis or self._dice.random() >= self._share:
+        if api is None or api.name not in self._kind.apis or self._rng.random() >= self._share:
             return
-        late_s, fate = self._dice.choice(LATE_S), self._dice.choice(FATES)
-        if self._dice.random() < TYPICAL:
+        late_s, fate = self._rng.choice(LATE_S), self._rng.choice(FATES)
+        if self._rng.random() < TYPICAL:
             fate = TYPICAL_FATES.get(api.name, fate)
         (sender if fate == IS_LATE else sender.far).hold_up(late_s)
         if fate == HAS_NO_ANSWER:
             sender.far.break_off_far_end()
         self._links.held_until = max(self._links.held_until, trio.current_time() + late_s)
-        self._say(f"--- {api.name} of {start} for {end} {fate}: {late_s:g} s")
+        self._say(f"--- {api.name} from {start} to {end} {fate}: {late_s:g} s")
         self._sender = HOSTS.index(start)
         self._caught.set()
 
@@ -89,16 +89,16 @@ class Ambush:
         self._scene.pace.hurry()
         with trio.move_on_after(LONGEST_WAIT_S):
             await self._caught.wait()
-        await trio.sleep(self._dice.choice(AFTER_S))
+        await trio.sleep(self._rng.choice(AFTER_S))
         role, trouble = self._kind.role, self._kind.trouble
         victims = self._having(role)
-        if not victims or self._dice.random() >= TYPICAL:
-            trouble = self._dice.choice(TROUBLES if victims else (Ambush.stall,))
-            victims = self._having(self._dice.choice(ROLES)) or [*BROKERS]
-        victim = self._dice.choice(victims)
+        if not victims or self._rng.random() >= TYPICAL:
+            trouble = self._rng.choice(TROUBLES if victims else (Ambush.stall,))
+            victims = self._having(self._rng.choice(ROLES)) or [*BROKERS]
+        victim = self._rng.choice(victims)
         self._say(f"--- broker {victim}: {trouble.__doc__}")
         self._scene.pace.hurry()
-        if lets_arrive := self._dice.random() < LETS_ARRIVE:
+        if lets_arrive := self._rng.random() < LETS_ARRIVE:
             self._network.tap = None
         await trouble(self, victim)
         return lets_arrive
@@ -110,39 +110,39 @@ class Ambush:
         return [each for each in BROKERS if each in found.get(role, BROKERS)]
 
     async def restart(self, victim: int) -> None:
-        """It is killed, and started at once."""
+        """Kill the broker and restart it immediately."""
         self._cluster.kill(victim)
         self._heal()
         with trio.fail_after(START_S):
             await self._cluster.start(victim)
 
     async def hand_over(self, victim: int) -> None:
-        """It is stopped, so that others lead at once, and is started again."""
+        """Restart the broker with a controlled shutdown."""
         self._heal()
         await self._cluster.stop(victim)
         with trio.fail_after(START_S):
             await self._cluster.start(victim)
 
     async def reboot(self, victim: int) -> None:
-        """It loses power, if others have all that is committed, is started at once, and does not reach a broker."""
-        self._cluster.kill(victim, None if is_needed(self._cluster, victim) else self._dice)
+        """Cut the broker's power (only kill it if its log is needed), restart it, and disconnect it from one peer."""
+        self._cluster.kill(victim, None if is_needed(self._cluster, victim) else self._rng)
         self._heal()
         with trio.fail_after(START_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cluster.start, victim)
-                await trio.sleep(self._dice.choice(REGISTERED_S))
+                await trio.sleep(self._rng.choice(REGISTERED_S))
                 await self.stall(victim, max(STALLS_S) * 2)
 
     async def stall(self, victim: int, seconds: float = 0) -> None:
-        """It does not reach another broker for some seconds."""
+        """Disconnect the broker from one peer for a few seconds."""
         others = [each for each in (*self._having(LEADER), *BROKERS) if each != victim]
-        self._network.cut(HOSTS[victim], HOSTS[self._dice.choice(others)])
-        await trio.sleep(seconds or self._dice.choice(STALLS_S))
+        self._network.cut(HOSTS[victim], HOSTS[self._rng.choice(others)])
+        await trio.sleep(seconds or self._rng.choice(STALLS_S))
         self._heal()
 
     async def go_on(self, victim: int) -> None:
-        """Nothing else happens."""
-        await trio.sleep(self._dice.choice(STALLS_S))
+        """Inject no other fault."""
+        await trio.sleep(self._rng.choice(STALLS_S))
 
 
 class Kind(NamedTuple):

@@ -1,4 +1,4 @@
-"""Who writes to a partition, who reads it, and who commits offsets."""
+"""The basic clients of the simulation: a producer, a consumer, and a client that commits offsets."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ class Producer(Patient):
         self.topic, self.index = topic, index
         self.acknowledged: dict[int, int] = {}
         self.ended = trio.Event()
-        self._dice = random.Random(f"{scene.seed} {topic}")
-        self._in_flight = self._dice.choice((1, MOST_IN_FLIGHT))
-        self._pauses = self._dice.choice(PAUSES)
+        self._rng = random.Random(f"{scene.seed} {topic}")
+        self._in_flight = self._rng.choice((1, MOST_IN_FLIGHT))
+        self._pauses = self._rng.choice(PAUSES)
         self._hears = True
         keeps_all = scene.cluster.settings["log.retention.ms"] == "-1"
-        self._age_ms = self._dice.choice(AGES_MS) if keeps_all else 0
+        self._age_ms = self._rng.choice(AGES_MS) if keeps_all else 0
 
     async def run(self, until: trio.Event) -> None:
         producer_id = None
@@ -78,8 +78,8 @@ class Producer(Patient):
 
     async def _rest(self, chance: float, until: trio.Event) -> None:
         """Maybe: it has nothing to write, or its own machine is busy."""
-        if self._dice.random() < chance:
-            with trio.move_on_after(self._dice.uniform(0, LONGEST_PAUSE_S)):
+        if self._rng.random() < chance:
+            with trio.move_on_after(self._rng.uniform(0, LONGEST_PAUSE_S)):
                 await until.wait()
 
     async def _send(self, batches: Sequence[range], producer_id: int, tried: int) -> list[range]:
@@ -89,7 +89,7 @@ class Producer(Patient):
         if leader is None:
             return left
         requests = [self._request(numbers, producer_id, tried) for numbers in batches]
-        self._hears = self._scene.pace.is_calm or self._dice.random() >= DEAF
+        self._hears = self._scene.pace.is_calm or self._rng.random() >= DEAF
         answers = await self.ask_all(leader, "Produce", 9, requests, self._hears)
         for numbers, answer in zip(batches, answers, strict=False):
             (row,) = answer.responses[0].partition_responses
@@ -124,10 +124,10 @@ class Producer(Patient):
                 return
             raise Surprise(
                 f"{place}: record {number - 1} is lost: it was acknowledged at offset {self.acknowledged[number - 1]},"
-                f" and for broker {leader} the next one is out of order"
+                f" but broker {leader} rejects the next one with OUT_OF_ORDER_SEQUENCE_NUMBER"
             )
         if not code.retriable:
-            raise Surprise(f"{place}: record {number} is refused by broker {leader}: {code.name}")
+            raise Surprise(f"{place}: record {number} was rejected by broker {leader}: {code.name}")
 
 
 class Reader(Patient):
@@ -139,7 +139,7 @@ class Reader(Patient):
         super().__init__(scene)
         self._producer = producer
         self._replicas = replicas
-        self._dice = random.Random(f"{scene.seed} reader")
+        self._rng = random.Random(f"{scene.seed} reader")
         self.records: list[tuple[int, bytes]] = []
 
     async def run(self, until: trio.Event) -> None:
@@ -150,7 +150,7 @@ class Reader(Patient):
     async def read_more(self) -> bool:
         """Whether there was anything."""
         start = self.records[-1][0] + 1 if self.records else 0
-        replica = self._dice.choice(self._replicas)
+        replica = self._rng.choice(self._replicas)
         found = await self.read(self._producer.topic, self._producer.index, start, replica)
         self.records += found
         return bool(found)
@@ -176,8 +176,8 @@ class Committer(Patient):
         super().__init__(scene)
         self._monitor, self._own = (Monitor(scene, self.GROUP, topic, index) for _ in range(2))
         self._topic, self._index = topic, index
-        self._dice = random.Random(f"{scene.seed} committer")
-        self._longest_pause_s = self._dice.choice((0.0, LONGEST_PAUSE_S, 2 * LONGEST_PAUSE_S))
+        self._rng = random.Random(f"{scene.seed} committer")
+        self._longest_pause_s = self._rng.choice((0.0, LONGEST_PAUSE_S, 2 * LONGEST_PAUSE_S))
         self._asked = 0
         self._committed = -1
         self._unanswered: set[int] = set()
@@ -190,7 +190,7 @@ class Committer(Patient):
                     while not until.is_set() and not await self._look(self._own):  # noqa: ASYNC110 - it asks
                         await trio.sleep(PAUSE_S)
                 await self._pace.rest()
-                with trio.move_on_after(self._dice.uniform(0, self._longest_pause_s)):
+                with trio.move_on_after(self._rng.uniform(0, self._longest_pause_s)):
                     await until.wait()
 
     async def _watch(self, until: trio.Event) -> None:
@@ -228,14 +228,16 @@ class Committer(Patient):
             while not await self._look(self._monitor):  # noqa: ASYNC110 - it asks
                 await trio.sleep(PAUSE_S)
         if patience.cancelled_caught:
-            raise Surprise(f"{self.GROUP}: nobody says where it stands")
+            raise Surprise(f"{self.GROUP}: no coordinator returned the committed offset")
 
     async def _look(self, monitor: Monitor) -> bool:
         """Whether anybody knows where the group stands. Raises: Surprise."""
         committed, unanswered = self._committed, set(self._unanswered)
         found = await monitor.committed()
         if found is not None and found < committed and found not in unanswered and not monitor.was_misled():
-            raise Surprise(f"{self.GROUP}: offset {committed} was committed, and {found} is there")
+            raise Surprise(
+                f"{self.GROUP}: offset {committed} was committed, but OffsetFetch returned {found}"
+            )
         return found is not None
 
 
@@ -244,13 +246,13 @@ class Monitor(Patient):
 
     def __init__(self, scene: Scene, group: str, topic: str, index: int) -> None:
         super().__init__(scene)
-        self._dice = random.Random(f"{scene.seed} monitor")
+        self._rng = random.Random(f"{scene.seed} monitor")
         self._group = group
         self._topics = [OffsetFetchRequestTopics(name=topic, partition_indexes=[index])]
         self._coordinator: int | None = None
 
     def pause_s(self) -> float:
-        return self._dice.choice((0.1, self._dice.uniform(0, LONGEST_PAUSE_S)))
+        return self._rng.choice((0.1, self._rng.uniform(0, LONGEST_PAUSE_S)))
 
     def was_misled(self) -> bool:
         """Whether the last answer was of a broker that is registered, and has yet to hear that another one leads."""

@@ -1,12 +1,15 @@
-"""What is committed is on every replica that may lead at once.
+"""Check that every committed record is on every replica that can be elected.
 
-Clients notice a broken promise only when the very replica is elected that lacks something, which few histories see. Here all
-logs are looked at from outside, whenever offsets or the znodes have changed: each record below the high watermark of any
-replica stands in the logs of all that are in sync, in the same leader epoch, and on min.insync.replicas of them at least.
-That stays so when nobody remembers it: a new leader begins with the high watermark that it has heard of last.
-No replica of the topic to which somebody always writes deletes anything: its records are young.
-A leader counts on everybody whom the znodes have in sync in its epoch, also while it has not heard of that (KIP-497).
-Who is in sync the znodes say, and in which life of his log (core/controller/leader_election.py).
+Clients notice a violation only if the replica that lacks a record is elected, which happens in few runs. This module
+therefore inspects all logs whenever an offset or the metadata changes, and checks that:
+
+1. Each record below any replica's high watermark is in the logs of all ISR members with the same leader epoch, and on
+   at least min.insync.replicas replicas. This must also hold after a new leader has started from a lower high
+   watermark.
+2. No replica of the main topic deletes records, since none of them is old enough.
+3. A leader waits for every replica in the stored ISR of its epoch, even before it learns of that ISR (KIP-497).
+
+The metadata store says which replicas are in sync, and in which log incarnation (core/controller/leader_election.py).
 """
 
 from __future__ import annotations
@@ -102,11 +105,11 @@ class CommittedWatch:
         for broker_id, each in known.items():
             if each.topic == TOPIC and each.log.log_start_offset:
                 raise Surprise(
-                    f"{name}: broker {broker_id} has deleted what is before {each.log.log_start_offset}"
+                    f"{name}: broker {broker_id} deleted the records before offset {each.log.log_start_offset}"
                 )
         state = state_of(self._cluster, (partition.topic, partition.index))
         if state["leader"] >= 0 and state["leader"] not in state["isr"]:
-            raise Surprise(f"{name}: broker {state['leader']} leads, and is not in sync: {state}")
+            raise Surprise(f"{name}: broker {state['leader']} is the leader but not in the ISR: {state}")
         self._check_isr(name, place, state)
         if "leader_epoch" in state:
             self._isrs[place, state["leader_epoch"]] = state["isr"]
@@ -119,9 +122,9 @@ class CommittedWatch:
         committed = self._committed[place]
         if any(committed.offset < each.log.log_start_offset for each in known.values()):
             return  # it is deleted, and the others are about to hear of that
-        told = f"{name}: broker {who} takes offset {committed.offset} for committed"
+        told = f"{name}: broker {who} considers offset {committed.offset} committed"
         if committed is before:
-            told = f"{name}: offset {committed.offset} was taken for committed"
+            told = f"{name}: offset {committed.offset} was committed"
         entering = {  # what they have found on their disks is not known
             each for each, broker in self._cluster.alive.items() if broker.registration.last_epoch < 0
         }
@@ -132,15 +135,15 @@ class CommittedWatch:
             if is_whole(state, member, self._lives):
                 log = known[member].log
                 raise Surprise(
-                    f"{told}, of epoch {committed.epoch}, and broker {member}, which is in sync, has there epoch"
-                    f" {log.epochs.epoch_of(committed.offset)} and ends at {log.log_end_offset}"
+                    f"{told} in epoch {committed.epoch}, but broker {member}, which is in sync, has epoch"
+                    f" {log.epochs.epoch_of(committed.offset)} there and ends at {log.log_end_offset}"
                 )
         earlier = self._told.get(partition, last)  # after a power cut it may be the only one that has it
         self._told[partition] = last
         if partition.is_leader and earlier < last:
             wanted = min(partition.settings.min_insync_replicas, len(partition.replicas))
             if len({*partition.replicas} - {*without}) < wanted:
-                raise Surprise(f"{told}, and brokers {without} lack it: min.insync.replicas is {wanted}")
+                raise Surprise(f"{told}, but brokers {without} lack it and min.insync.replicas is {wanted}")
 
     def _check_counted(self, place: Place, broker_id: int, partition: Partition) -> None:
         """Else it may take for committed what one lacks who may lead, if only that one is a moment late."""
@@ -149,8 +152,8 @@ class CommittedWatch:
         isr = self._isrs.get((place, partition.leader_epoch), ())
         if forgotten := {*isr} - partition.followers.maximal_isr:
             raise Surprise(
-                f"{partition.topic}-{partition.index}: broker {broker_id} leads in epoch {partition.leader_epoch}, and does"
-                f" not wait for {sorted(forgotten)}, who are in sync"
+                f"{partition.topic}-{partition.index}: broker {broker_id} leads in epoch {partition.leader_epoch} but does"
+                f" not wait for the ISR members {sorted(forgotten)}"
             )
 
     def _check_isr(self, name: str, place: Place, state: State) -> None:
@@ -163,7 +166,7 @@ class CommittedWatch:
         ]
         is_smaller = left and {*left} <= {*before["isr"]}  # and not an eligible one in the place of all
         if gone and is_smaller and all(self._alive_s.get(each, 0) < since_s for each in left):
-            raise Surprise(f"{name}: brokers {gone} are not in sync any more, and {left} are, who are dead")
+            raise Surprise(f"{name}: brokers {gone} left the ISR although its other members {left} are down")
 
 
 def committed_upto(cluster: Cluster, broker_id: int, place: tuple[str, int]) -> float:

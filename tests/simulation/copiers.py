@@ -1,11 +1,11 @@
-"""Copiers: they read, produce and commit how far they got in one transaction, and must do it exactly once.
+"""Exactly-once copiers, which consume, produce and commit their offsets in one transaction.
 
-Theory of operation. There is one transactional id, and one copier after another that uses it. A
-copier ends by being killed, or is left alone as a zombie that the next one fences. Some speak the protocol from before
-KIP-890. Some transactions are aborted on purpose, some take longer than they may, and of some a copier does not wait for the
-last answers before it aborts them: what it has sent may arrive behind the end. What a copier writes says which record of
-the source it is and whether its transaction is to be aborted, so that a reader of committed records sees by itself whether
-anything is missing, there twice, out of order, or was aborted.
+Successive copiers share one transactional ID. A copier is either killed or left running as a zombie that the next one
+fences. Some use the protocol from before KIP-890. Some transactions are aborted on purpose, some time out, and some are
+aborted with Produce requests in flight, which may then arrive after the abort.
+
+Each copied value names its source record and says whether its transaction will be aborted. A read_committed consumer
+can therefore detect missing, duplicated, reordered and aborted records by itself.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ class Copying:
         self._cluster = scene.cluster
         self._say = scene.say
         self._pace = scene.pace
-        self._dice = random.Random(f"{scene.seed} copier")
-        self._too_slow, self._given_up, self._older = map(self._dice.choice, (TOO_SLOW, GIVEN_UP, OLDER))
-        self._longest_life_s = self._dice.choice(LONGEST_LIFE_S)
+        self._rng = random.Random(f"{scene.seed} copier")
+        self._too_slow, self._given_up, self._older = map(self._rng.choice, (TOO_SLOW, GIVEN_UP, OLDER))
+        self._longest_life_s = self._rng.choice(LONGEST_LIFE_S)
         self._source = source
         self._latest = 0  # number of the last copier that was started
         self._alive: set[int] = set()
@@ -61,9 +61,9 @@ class Copying:
                 self._latest += 1
                 life = trio.CancelScope()
                 copiers.start_soon(self._copy_on, self._latest, life)
-                with trio.move_on_after(self._dice.uniform(1, self._longest_life_s)):
+                with trio.move_on_after(self._rng.uniform(1, self._longest_life_s)):
                     await until.wait()
-                if self._dice.random() >= ZOMBIES:
+                if self._rng.random() >= ZOMBIES:
                     life.cancel()
             copiers.cancel_scope.cancel()
 
@@ -74,17 +74,17 @@ class Copying:
         with trio.move_on_after(300) as patience:
             await self._copy_on(self._latest, trio.CancelScope(), len(self._source.acknowledged))
         if patience.cancelled_caught:
-            raise Surprise(f"{self._source.topic}-{self._source.index} is not copied to its end")
+            raise Surprise(f"{self._source.topic}-{self._source.index} was not copied completely")
 
     async def _copy_on(self, number: int, life: trio.CancelScope, end: int | None = None) -> None:
         """Until it is killed, fenced by the next one, or at the end."""
         name = f"copier {number}"
         self._alive.add(number)
-        is_older = self._dice.random() < self._older
+        is_older = self._rng.random() < self._older
         with life:
             while number == self._latest:
                 producer = Producer(self._cluster, "copier", older=is_older)
-                producer.hangs_up = self._dice.random() < HANGS_UP
+                producer.hangs_up = self._rng.random() < HANGS_UP
                 await self._begin(producer)
                 self._say(f"{name} is producer {producer.id}-{producer.epoch}")
                 began = trio.current_time()
@@ -94,11 +94,11 @@ class Copying:
                         began = trio.current_time()
                         await self._copy(producer, name, start)
                 except Refused as refusal:
-                    self._say(f"{name} is refused: {refusal.code.name}")
+                    self._say(f"{name} got {refusal.code.name}")
                     is_late = trio.current_time() - began >= TIMEOUT_S
                     has_rival = self._alive != {number} or self._unanswered
                     if refusal.code not in FENCED or not (has_rival or is_late):
-                        raise Surprise(f"{name} is refused: {refusal.code.name}") from refusal
+                        raise Surprise(f"{name} unexpectedly got {refusal.code.name}") from refusal
                 else:
                     break
         self._alive.remove(number)
@@ -112,23 +112,23 @@ class Copying:
     async def _copy(self, producer: Producer, name: str, start: int) -> None:
         """One transaction."""
         found = await producer.committed(self._source.topic, self._source.index, start)
-        offsets = [offset for offset, _ in found][: self._dice.randint(1, MOST)]
+        offsets = [offset for offset, _ in found][: self._rng.randint(1, MOST)]
         if not offsets:
             await self._pace.rest(4)
             return
-        committed = self._dice.random() >= ABORTED
-        patience_s = self._dice.uniform(0, 1) if self._dice.random() < self._given_up else inf
+        committed = self._rng.random() >= ABORTED
+        patience_s = self._rng.uniform(0, 1) if self._rng.random() < self._given_up else inf
         with trio.move_on_after(patience_s) as patience:
             await self._write(producer, offsets, b"" if committed else ABORTED_END)
         if patience.cancelled_caught:
-            self._say(f"{name} gives {offsets[0]} to {offsets[-1]} up")
+            self._say(f"{name} abandons offsets {offsets[0]} to {offsets[-1]}")
             await self._give_up(producer)
             return
         await producer.end(committed)
         self._say(f"{name} {'committed' if committed else 'aborted'} {offsets[0]} to {offsets[-1]}")
 
     async def _write(self, producer: Producer, offsets: Sequence[int], end: bytes) -> None:
-        rests_before = self._dice.randrange(PARTITIONS + 1)
+        rests_before = self._rng.randrange(PARTITIONS + 1)
         for index in range(PARTITIONS):
             if index == rests_before:
                 await self._rest()
@@ -150,8 +150,8 @@ class Copying:
 
     async def _rest(self) -> None:
         """In the middle of a transaction, and now and then for longer than that may take."""
-        rest_s = self._dice.choice((0, 0, self._dice.uniform(0, 1)))
-        await trio.sleep(TIMEOUT_S if self._dice.random() < self._too_slow else rest_s)
+        rest_s = self._rng.choice((0, 0, self._rng.uniform(0, 1)))
+        await trio.sleep(TIMEOUT_S if self._rng.random() < self._too_slow else rest_s)
 
 
 class MarkerWatch:
@@ -168,8 +168,8 @@ class MarkerWatch:
                 key = partition, partition.leader_epoch, producer_id
                 if 0 <= entry.coordinator_epoch < self._epochs.get(key, -1):
                     raise Surprise(
-                        f"{partition.topic}-{partition.index}: a coordinator of epoch {entry.coordinator_epoch} ends a"
-                        f" transaction of producer {producer_id}, behind one of epoch {self._epochs[key]}"
+                        f"{partition.topic}-{partition.index}: a coordinator of epoch {entry.coordinator_epoch} ended a"
+                        f" transaction of producer {producer_id} after one of epoch {self._epochs[key]} had done so"
                     )
                 self._epochs[key] = entry.coordinator_epoch
 
@@ -210,5 +210,5 @@ class Checker(Session):
                 await trio.sleep(0.1)
         if patience.cancelled_caught:
             raise Surprise(
-                f"{self._copy}-{self._index} ends before record {self._due}, and {end} were copied"
+                f"{self._copy}-{self._index} ends before record {self._due}, but {end} records were copied"
             )

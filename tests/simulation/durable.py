@@ -1,7 +1,7 @@
-"""What counts as being on a disk is there.
+"""Check that data which is reported as flushed is on the disk.
 
-A mistake in this shows only when machines lose power at the worst moment. The disks in memory know what nobody has synced,
-so it is looked up whenever a log, or the server of the znodes, says that the disk has all.
+A violation would otherwise show only after a power cut at the worst moment. The in-memory disks know which writes are
+not synced, so this module inspects them whenever a log or the metadata store reports that everything is durable.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ def check_znodes(znodes: Database) -> None:
     ends = [*(zxid - 1 for zxid, _ in logs[1:]), znodes.tree.zxid]
     for end, (_, name) in zip(ends, logs, strict=True):
         if known < end <= durable and not disk.is_synced(f"{directory}/{name}"):
-            raise Surprise(f"the znodes count as durable up to {durable:x}, and {name} is not synced")
+            raise Surprise(
+                f"the metadata is reported as durable up to zxid {durable:x}, but {name} is not synced"
+            )
 
 
 def check_flushed(partition: Partition) -> None:
@@ -54,13 +56,13 @@ def check_flushed(partition: Partition) -> None:
     disk = log.pool.files
     assert isinstance(disk, MemoryDisk)
     for segment in [each for each in log.segments[-2:] if each.size]:
-        flushed = f"{partition.topic}-{partition.index}: all up to {log.recovery_point} counts as flushed"
+        flushed = f"{partition.topic}-{partition.index}: the recovery point is {log.recovery_point}"
         with suppress(OSError):  # it is being deleted, or nothing was aborted
             # While a compacted one waits for its name, a power cut leaves those whose place it takes.
             if not segment.suffix and not disk.is_synced(segment.handle.path):
-                raise Surprise(f"{flushed}, and {segment.handle.path} is not synced")
+                raise Surprise(f"{flushed}, but {segment.handle.path} is not synced")
             # A cut may bring the end down to the recovery point while that file waits for a flush.
             if disk.inode(segment.aborted.path).unsynced and not (
                 segment.aborted.unsynced or partition.flusher.is_flushing
             ):
-                raise Surprise(f"{flushed}, and {segment.aborted.path} is not synced")
+                raise Surprise(f"{flushed}, but {segment.aborted.path} is not synced")

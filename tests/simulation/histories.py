@@ -1,11 +1,11 @@
-"""Judges what clients were told about one partition, without asking anybody.
+"""Check the history of one partition, as its clients observed it.
 
-A producer numbers its records from 0 on, and the value of each says also which try it was: "7.2" is the second try of record
-7. Tries of one record differ, so whoever reads "7.1" where "7.2" stays has read what was never committed. The value of a
-record whose transaction is going to be aborted ends with ABORTED_END.
+A producer numbers its records from 0, and each value also holds the attempt: "7.2" is the second attempt of record 7. A
+consumer that read "7.1" where the log finally has "7.2" has therefore read uncommitted data. The value of a record
+whose transaction will be aborted ends with ABORTED_END.
 
-`judge` finds what Jepsen's tests of Kafka look for: lost writes, aborted reads, duplicates, records out of order, and reads
-beyond what is committed. Each finding is a sentence that names the record.
+The checks are those of Jepsen's Kafka tests: lost writes, aborted reads, duplicates, reordering, and reads of
+uncommitted records. Each finding is a sentence that names the record.
 """
 
 from __future__ import annotations
@@ -59,14 +59,14 @@ def lost(history: History) -> Iterator[str]:
     there = {number_of(value) for _, value in history.left}
     for number, offset in history.acknowledged.items():
         if number not in there:
-            yield f"record {number} is lost: it was acknowledged at offset {offset}, and is not there in the end"
+            yield f"record {number} is lost: it was acknowledged at offset {offset}, but is not in the final log"
 
 
 def aborted(history: History) -> Iterator[str]:
     for who, records in everybody(history):
         for offset, value in records:
             if value.endswith(ABORTED_END):
-                yield f"record {number_of(value)} was aborted, and {who} has read it at offset {offset}"
+                yield f"record {number_of(value)} was aborted, but {who} read it at offset {offset}"
 
 
 def beyond_committed(history: History) -> Iterator[str]:
@@ -75,10 +75,10 @@ def beyond_committed(history: History) -> Iterator[str]:
     for who, records in history.read.items():
         for offset, value in records:
             if left.get(offset) != value:
-                now = f"{left[offset].decode()} is" if offset in left else "nothing is"
+                now = left[offset].decode() if offset in left else "nothing"
                 yield (
                     f"record {number_of(value)} was read before it was committed: {who} got {value.decode()} at offset"
-                    f" {offset}, where {now} in the end"
+                    f" {offset}, where the final log has {now}"
                 )
 
 
@@ -88,7 +88,7 @@ def doubled(history: History) -> Iterator[str]:
         for offset, value in records:
             before = first.setdefault(number_of(value), offset)
             if before != offset:
-                yield f"record {number_of(value)} is there twice for {who}, at offsets {before} and {offset}"
+                yield f"record {number_of(value)} is duplicated: {who} got it at offsets {before} and {offset}"
 
 
 def reordered(history: History) -> Iterator[str]:
@@ -103,4 +103,4 @@ def reordered(history: History) -> Iterator[str]:
 
 def everybody(history: History) -> Iterator[tuple[str, Sequence[tuple[int, bytes]]]]:
     yield from history.read.items()
-    yield "who reads in the end", history.left
+    yield "the final reader", history.left

@@ -1,7 +1,7 @@
-"""The connections of clients, of which some end before an answer has come.
+"""Client connections that sometimes break before the response arrives.
 
-What was asked has happened by then, or will, or never does. A client notices it at once or after a while, as when its own
-machine stood still, and asks again: brokers may have been restarted since.
+The broker may have applied the request, may apply it later, or may never do so. The client notices the failure
+immediately or after a pause, and retries. Brokers may have restarted in between.
 """
 
 from __future__ import annotations
@@ -45,4 +45,4 @@ class Line(MemoryStream):
             return data
         await trio.sleep(dice.choice(NOTICED_S))
         await trio.aclose_forcefully(self)
-        raise trio.BrokenResourceError("the connection has ended")
+        raise trio.BrokenResourceError("the connection was closed")

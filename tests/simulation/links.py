@@ -1,4 +1,4 @@
-"""How long messages take from one host to another, and hosts for their disks."""
+"""The simulated latencies of the network and the disks."""
 
 from __future__ import annotations
 
@@ -23,26 +23,26 @@ class Links:
     """
 
     def __init__(self, seed: int, most_s: float, most_disk_s: float, lag_s: float) -> None:
-        self._dice = random.Random(seed)
+        self._rng = random.Random(seed)
         self._most_s, self._most_disk_s = most_s, most_disk_s
         self._slow_disks: dict[str, float] = {}
-        self._lost = self._dice.choice(LOSSES)
+        self._lost = self._rng.choice(LOSSES)
         ways = [*permutations(HOSTS, 2)]
-        far = self._dice.sample(ways, self._dice.choice(FAR))
-        self._far = {way: min(self._dice.choice(FAR_S), lag_s / 5) for way in far}
+        far = self._rng.sample(ways, self._rng.choice(FAR))
+        self._far = {way: min(self._rng.choice(FAR_S), lag_s / 5) for way in far}
         self._slow = dict(self._far)
         self.held_until = 0.0
         self._sent = 0
 
     def delay(self, start: str, end: str) -> float:
         self._sent = hash((self._sent, trio.current_time(), start, end))
-        again_s = self._dice.choice(AGAIN_S) if self._dice.random() < self._lost else 0.0
-        return again_s + self._dice.uniform(LEAST_S, self._slow.get((start, end), self._most_s))
+        again_s = self._rng.choice(AGAIN_S) if self._rng.random() < self._lost else 0.0
+        return again_s + self._rng.uniform(LEAST_S, self._slow.get((start, end), self._most_s))
 
     def work_s(self, host: str) -> float:
         """How long a host now takes for what it does with its disk."""
         most_s = self._slow_disks.get(host, self._most_disk_s)
-        return self._dice.uniform(0, most_s) if most_s else 0.0
+        return self._rng.uniform(0, most_s) if most_s else 0.0
 
     @property
     def fingerprint(self) -> str:

@@ -1,7 +1,7 @@
-"""Somebody who writes to a topic whose partitions have one replica each, as the brokers' default is.
+"""A producer for a topic with replication factor 1, which is the brokers' default.
 
-Nobody else can lead these, so whatever their broker has lost, each must take writes again in the end. What was acknowledged
-must be there as long as the logs of that broker are in the same life (core/controller/leader_election.py).
+No other broker can lead these partitions, so each must accept writes again whatever its broker has lost. Acknowledged
+records must survive as long as the broker's log incarnation stays the same (core/controller/leader_election.py).
 """
 
 from __future__ import annotations
@@ -63,4 +63,4 @@ class Loner(Patient):
             if missing:
                 raise Surprise(f"{ALONE}-{self._index}: these offsets and values are lost: {sorted(missing)}")
             return
-        raise Surprise(f"{ALONE}-{self._index} is not written and read again")
+        raise Surprise(f"{ALONE}-{self._index} did not become writable and readable again")

@@ -1,7 +1,7 @@
-"""Troubles in which something that was stored is gone, or is what it was a while ago: a disk, a log, the znodes.
+"""Faults that lose stored data or restore an older copy of it: a disk, a log or the metadata.
 
-They promise nothing unless all replicas are in sync when they begin, and wait for that: whoever loses a disk while another
-is behind may lose records on any Kafka.
+These faults wait until all replicas are in sync, because any Kafka cluster can lose records if one broker loses its
+disk while another lags.
 """
 
 from __future__ import annotations
@@ -44,17 +44,17 @@ class Losses(Troubles):
         """All brokers are killed at once. One has lost its disk, or has an old copy, and may well be up first."""
         self.heal_network()
         await self._in_sync()
-        disk = self._dice.choice((None, self._copies.get(victim)))
+        disk = self._rng.choice((None, self._copies.get(victim)))
         self._scene.took_back = True
         self._cluster.kill(victim, disk=disk or MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
         for other in list(self._cluster.brokers):
             self._cluster.kill(other)
         order = list(BROKERS)
-        self._dice.shuffle(order)
-        if self._dice.random() < 0.7:
+        self._rng.shuffle(order)
+        if self._rng.random() < 0.7:
             order.sort(key=lambda each: each != victim)
         for each in order:
-            await trio.sleep(self._dice.choice(AWAY_S))
+            await trio.sleep(self._rng.choice(AWAY_S))
             await self._start(each)
 
     async def _lost_log(self, victim: int) -> None:
@@ -70,7 +70,7 @@ class Losses(Troubles):
             disk.rmdir(log)
         for each in sorted(BROKERS, key=lambda each: each != victim):
             await self._start(each)
-            await trio.sleep(self._dice.choice(AWAY_S[:-1]))
+            await trio.sleep(self._rng.choice(AWAY_S[:-1]))
 
     async def _znodes_restored(self, victim: int) -> None:
         """All brokers stop, and the znodes come back from a copy of a while ago."""
@@ -83,7 +83,7 @@ class Losses(Troubles):
         await self._stop_all()
         await self._restore_znodes()
         await self._start(*(each for each in BROKERS if each != victim))
-        await trio.sleep(self._dice.choice((1, 10, 40)))
+        await trio.sleep(self._rng.choice((1, 10, 40)))
         await self._start(victim)
 
     async def _stop_all(self) -> None:
@@ -122,10 +122,10 @@ class Losses(Troubles):
         await self._noted()
         self._scene.took_back = True
         self._cluster.kill_store(*self._copied_znodes)
-        await trio.sleep(self._dice.choice(AWAY_S))
+        await trio.sleep(self._rng.choice(AWAY_S))
         await self._cluster.start_store()
-        for each in self._dice.sample(BROKERS, len(BROKERS)):
-            await trio.sleep(self._dice.choice(AWAY_S))
+        for each in self._rng.sample(BROKERS, len(BROKERS)):
+            await trio.sleep(self._rng.choice(AWAY_S))
             await self._cluster.stop(each)
             await self._start(each)
 
@@ -138,17 +138,17 @@ class Losses(Troubles):
         await self._in_sync()
         await self._noted()
         killed = [each for each in BROKERS if each != victim]
-        disk = self._dice.choice((None, self._copies.get(victim)))
+        disk = self._rng.choice((None, self._copies.get(victim)))
         self._cluster.kill(victim, disk=disk or MemoryDisk(now_ms=self._cluster.world.clock.now_ms))
         for each in killed:
             self._cluster.kill(each)
         await self._restore_znodes()
-        order = self._dice.sample(BROKERS, len(BROKERS))
+        order = self._rng.sample(BROKERS, len(BROKERS))
         # It would lead with what it has until others are there, and nothing tells it that that is old.
         if disk is not None:
             order.sort(key=lambda each: each == victim)
         for each in order:
-            await trio.sleep(self._dice.choice(AWAY_S))
+            await trio.sleep(self._rng.choice(AWAY_S))
             await self._start(each)
 
     async def _znodes_deleted(self, victim: int) -> None:
@@ -156,8 +156,8 @@ class Losses(Troubles):
         self.heal_network()
         await self._in_sync()
         await self._noted()
-        path = self._dice.choice(("/brokers/ids", "/brokers/topics", "/admin", "/controller_epoch"))
-        self._say(f"--- {path} is deleted")
+        path = self._rng.choice(("/brokers/ids", "/brokers/topics", "/admin", "/controller_epoch"))
+        self._say(f"--- deleting {path}")
         async with by_hand(self._cluster) as store:
             await delete_all(store, path)
         await trio.sleep(10)
@@ -168,11 +168,11 @@ class Losses(Troubles):
         """
         self.heal_network()
         async with by_hand(self._cluster) as store:
-            for _ in range(self._dice.choice((2, 6, 12))):
+            for _ in range(self._rng.choice((2, 6, 12))):
                 for path in (broker_path(victim), "/controller"):
-                    if self._dice.random() < 0.8:
-                        self._say(f"--- {path} is deleted")
+                    if self._rng.random() < 0.8:
+                        self._say(f"--- deleting {path}")
                         with suppress(ConnectionLoss, SessionExpired):
                             await delete_all(store, path)
-                    await trio.sleep(self._dice.uniform(0, self._dice.choice((0.02, 0.3, 2))))
-                await trio.sleep(self._dice.choice((0.5, 3)))
+                    await trio.sleep(self._rng.uniform(0, self._rng.choice((0.02, 0.3, 2))))
+                await trio.sleep(self._rng.choice((0.5, 3)))

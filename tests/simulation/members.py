@@ -1,15 +1,14 @@
-"""Members of consumer groups that copy exactly once, each with a transactional id of its own, as Kafka Streams does it.
+"""Consumer group members that copy exactly once, each with its own transactional ID, as in Kafka Streams.
 
-Theory of operation. Whoever gets a partition copies on from where the group stands: records and offset in one transaction.
-No epoch of a producer tells him from the one before him, who may be in the middle of his work. So offsets are committed as a
-member in a generation (KIP-447), and whoever has lost his place meanwhile is refused, and aborts.
+The member that is assigned a partition continues from the group's offset, and writes records and offsets in one
+transaction. No producer epoch fences the previous owner, which may still be working. Members therefore commit offsets
+with their member ID and generation (KIP-447), and a member that lost the partition is rejected and aborts.
 
-A member has two tasks, as its place in the group and its work go on independently: one joins and sends heartbeats, the other
-copies. Members die, or are silent and work on, or leave as is proper; they change what they read, and others come. In some
-groups each has a seat (static membership, KIP-345), which the next one takes over. A member may die together with its
-coordinator; then nobody comes or goes until the next coordinator has noticed it. At the end one is left who has been
-there before, so that nobody else's coming gives him what the dead still have. The copy says which record of the source each
-one is, so that copiers.Checker finds what is missing, there twice or out of order.
+A member has two independent tasks: one joins and sends heartbeats, and the other copies. Members die, stop sending
+heartbeats while they continue to copy, leave, or change their subscription, and new ones join. Some groups use static
+membership (KIP-345). If a member dies together with its coordinator, no member joins or leaves until the next
+coordinator has noticed. At the end, one existing member remains, so that no join triggers the rebalance that reassigns
+the partitions of dead members. copiers.Checker finds missing, duplicated and reordered records in the copy.
 """
 
 from __future__ import annotations
@@ -105,7 +104,7 @@ class Member(Session):
                 await self._take_part()
             except Refused as refusal:
                 if refusal.code not in LOST_PLACE:
-                    raise Surprise(f"a member of {self._group} is refused: {refusal.code.name}") from refusal
+                    raise Surprise(f"a member of {self._group} got {refusal.code.name}") from refusal
                 self._lose_place(refusal.code)
                 await trio.sleep(PAUSE_S)
         place, self.place = self.place, NOWHERE
@@ -215,7 +214,7 @@ class NewerMember(Member):
         if has_partition:
             others = [name for name, until_s in self._holders.items() if until_s > trio.current_time()]
             if {*others} - {self._name}:
-                raise Surprise(f"{self._name} gets a partition of {others}, who may still work on it")
+                raise Surprise(f"{self._name} was assigned a partition that {others} may still own")
             self._holders[self._name] = sent_s + min(SESSION_MS, REBALANCE_MS) / 1000
         self.place = Place(self._name, answer.member_epoch, has_partition)
         while self.is_busy and not has_partition:  # noqa: ASYNC110 - the next heartbeat says that it is given back
@@ -250,14 +249,14 @@ class Members:
         self._cluster = scene.cluster
         self._say = scene.say
         self._pace = scene.pace
-        self._dice = random.Random(f"{scene.seed} members")
+        self._rng = random.Random(f"{scene.seed} members")
         self._source, self._copy = source, copy
         self._topic_id = scene.cluster.brokers[0].metadata.image.topics[source.topic].topic_id
-        self._is_newer = self._dice.random() < 0.5
-        self._has_seats = self._dice.random() < 0.3
-        self._writes_as_before = self._dice.random() < 0.5  # KIP-890
+        self._is_newer = self._rng.random() < 0.5
+        self._has_seats = self._rng.random() < 0.3
+        self._writes_as_before = self._rng.random() < 0.5  # KIP-890
         self._group = "newer members" if self._is_newer else "members"
-        self._longest_s = self._dice.choice((3, 6, 30))  # that nobody comes or goes
+        self._longest_s = self._rng.choice((3, 6, 30))  # that nobody comes or goes
         self._count = 0
         self._most = MOST  # records of a transaction
         self._offset = 0  # up to where the group has copied
@@ -268,16 +267,16 @@ class Members:
         alive: list[Life] = []
         async with trio.open_nursery() as nursery:
             while not until.is_set():
-                while len(alive) < 2 or (len(alive) < MOST_MEMBERS and self._dice.random() < 0.4):
+                while len(alive) < 2 or (len(alive) < MOST_MEMBERS and self._rng.random() < 0.4):
                     alive.append(self._born([each.seat for each in alive]))
                     nursery.start_soon(self._live, alive[-1])
-                is_gone = await self._coordinator_goes(self._dice.uniform(0.5, self._longest_s), until)
+                is_gone = await self._coordinator_goes(self._rng.uniform(0.5, self._longest_s), until)
                 working = [each for each in alive if each.member.place.has_partition]
-                if is_gone and working and self._dice.random() < SAME_MACHINE:
+                if is_gone and working and self._rng.random() < SAME_MACHINE:
                     await self._die_unnoticed(working[0], alive)
                     continue
-                chosen = self._dice.choice(working if working and self._dice.random() < 0.5 else alive)
-                if self._dice.random() < 0.5:
+                chosen = self._rng.choice(working if working and self._rng.random() < 0.5 else alive)
+                if self._rng.random() < 0.5:
                     chosen.member.reads = not chosen.member.reads
                 else:
                     alive.remove(chosen)
@@ -325,7 +324,7 @@ class Members:
 
     def _end(self, life: Life) -> None:
         """By death, in silence, or as is proper."""
-        way = self._dice.random()
+        way = self._rng.random()
         if way < 0.4:
             life.whole.cancel()
         elif way < 0.7:
@@ -362,7 +361,7 @@ class Members:
                     await self._pace.rest(2)
             except Refused as refusal:
                 if refusal.code not in FENCED:
-                    raise Surprise(f"{name} is refused: {refusal.code.name}") from refusal
+                    raise Surprise(f"{name} unexpectedly got {refusal.code.name}") from refusal
 
     async def _copy_as(self, member: Member, place: Place, producer: Producer) -> None:
         """One transaction after the other, until the place is another one. Raises: Refused, when one took too long."""
@@ -370,7 +369,7 @@ class Members:
         self._offset = max(self._offset, position)  # who has copied that may have died before the answer
         while member.place == place:
             found = await producer.committed(self._source.topic, self._source.index, position)
-            offsets = [offset for offset, _ in found][: self._dice.randint(1, self._most)]
+            offsets = [offset for offset, _ in found][: self._rng.randint(1, self._most)]
             if not offsets:
                 await self._pace.rest(4)
             elif member.place == place:
@@ -389,7 +388,7 @@ class Members:
             values = [b"%d" % offset for offset in offsets if offset % PARTITIONS == index]
             if values:
                 await producer.send(self._copy, index, *values)
-        await trio.sleep(self._dice.choice((0, 0, 0.5, 2)))
+        await trio.sleep(self._rng.choice((0, 0, 0.5, 2)))
         try:
             await producer.commit_offset(
                 self._group,
@@ -403,7 +402,7 @@ class Members:
             if refusal.code not in LOST_PLACE:
                 raise
             self._say(
-                f"{producer.transactional_id} has lost its place, and aborts {offsets[0]} to {offsets[-1]}"
+                f"{producer.transactional_id} lost its assignment and aborts {offsets[0]} to {offsets[-1]}"
             )
             await producer.end(False)
             return False

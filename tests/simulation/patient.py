@@ -1,4 +1,4 @@
-"""A client that finds the broker that is responsible, as things are now, and asks until it answers."""
+"""The base class of the clients: it finds the current leader or coordinator, and retries until it gets a response."""
 
 from __future__ import annotations
 
@@ -121,7 +121,9 @@ class Patient:
             return []
         (row,) = answer.responses[0].partitions
         if row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE and replica is None:
-            raise Surprise(f"{topic}-{index}: broker {broker_id} has lost what is before offset {start}")
+            raise Surprise(
+                f"{topic}-{index}: broker {broker_id} returned OFFSET_OUT_OF_RANGE for offset {start}"
+            )
         if row.error_code:
             self.forget_leader()
         found = [*after(row.records or b"", start)]
@@ -129,7 +131,7 @@ class Patient:
         is_known = run is not None and run is self._cluster.brokers.get(broker_id)
         if found and is_known and found[-1][0] >= committed_upto(self._cluster, broker_id, (topic, index)):
             raise Surprise(
-                f"{topic}-{index}: broker {broker_id} tells offset {found[-1][0]} before it is committed"
+                f"{topic}-{index}: broker {broker_id} exposed offset {found[-1][0]} before it was committed"
             )
         return found
 

@@ -1,7 +1,7 @@
-"""What a run of the simulation is made of, as data: a seed gives a plan, and parts of a plan can be left out.
+"""The plan of a simulation run: the clients, faults and settings that a seed selects.
 
-Each trouble has dice of its own, so that it stays what it was where another one is left out. That is how runs.py finds
-the few that matter.
+Each fault has its own random seed, so removing one fault does not change the others. runs.py relies on this to shrink a
+failing plan.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 LEADER, FOLLOWER, CONTROLLER = "the leader", "a follower", "the controller"
-COORDINATOR, ANYBODY = "a coordinator", "anybody"
+COORDINATOR, ANYBODY = "a coordinator", "any broker"
 ROLES = (LEADER, FOLLOWER, CONTROLLER, COORDINATOR, ANYBODY)
 MOST_TROUBLES = 3
 SETTINGS: dict[str, dict[str, str]] = {
@@ -31,40 +31,40 @@ SETTINGS: dict[str, dict[str, str]] = {
 """What people set, and what makes much of a log's life fit into a minute. Each plan has some of them."""
 COMMON = (
     "kill",
-    "killed two",
+    "kill two",
     "crash",
     "stop",
     "pause",
-    "cut",
-    "cut off",
-    "broken connections",
-    "slow",
+    "partition",
+    "isolate",
+    "reset connections",
+    "slow network",
     "slow disk",
-    "killed all",
-    "poison",
+    "kill all",
+    "kill leaders",
 )
 """Troubles that each cluster has again and again, and most mistakes need one of them."""
 FOR_VOTERS = frozenset(
     (
         "kill",
-        "poison",
+        "kill leaders",
         "crash",
         "power cut",
         "stop",
-        "stopped all",
-        "upgrade",
-        "cut",
-        "cut off",
-        "broken connections",
-        "held up",
-        "ambush",
-        "slow",
+        "stop all",
+        "rolling restart",
+        "partition",
+        "isolate",
+        "reset connections",
+        "stall connections",
+        "delay requests",
+        "slow network",
         "slow disk",
         "heal",
         "pause",
         "pause all",
         "full disk",
-        "no descriptors",
+        "no file descriptors",
         "failing disk",
         "lost disk",
     )
@@ -73,10 +73,10 @@ FOR_VOTERS = frozenset(
 disk is that of a while ago, or the server of the znodes is the victim, or must have a clock of its own.
 """
 VOTES = 0.5  # how often they do, where the plan has no others
-UNNOTICED = "held up"  # others come while it lasts, and meet what it has made late
-AMBUSH = "ambush"  # its troubles are short, and cost an ISR nothing unless followers are soon late
-AMBUSHED = "copies"  # most requests that brokers send each other are for its transactions
-REFUSALS = ("no descriptors", "failing disk")  # one comes as number 0, beside others that need the disk
+UNNOTICED = "stall connections"  # others come while it lasts, and meet what it has made late
+AMBUSH = "delay requests"  # its troubles are short, and cost an ISR nothing unless followers are soon late
+AMBUSHED = "copiers"  # most requests that brokers send each other are for its transactions
+REFUSALS = ("no file descriptors", "failing disk")  # one comes as number 0, beside others that need the disk
 # How often.
 HAS_SETTING, IS_COMMON, IS_UNNOTICED, HAS_AMBUSH, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.45, 0.3, 0.2
 IS_AMBUSHED, HAS_REFUSAL = 0.25, 0.12
@@ -172,7 +172,7 @@ def plan_of(
     if AMBUSH in chosen and dice.random() < 0.5:
         settings |= SETTINGS["followers are soon late"]
     restarts, votes = dice.random() < RESTARTS, dice.random() < VOTES
-    can_vote = "keeps_znodes" not in taking_part and FOR_VOTERS.issuperset(each.kind for each in troubles)
+    can_vote = "znode_clients" not in taking_part and FOR_VOTERS.issuperset(each.kind for each in troubles)
     if refusals and dice.random() < HAS_REFUSAL:
         at, kind = dice.randrange(len(troubles)), dice.choice(refusals)
         refusal = replace(troubles[at], number=0, kind=kind, dice=dice.getrandbits(32), overlaps=True)

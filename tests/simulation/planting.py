@@ -1,4 +1,4 @@
-"""Which planted bugs the simulation finds, and after how many seeds."""
+"""Mutation testing: report which mutants the simulation detects, and after how many seeds."""
 
 from __future__ import annotations
 
@@ -23,23 +23,21 @@ def tell_found(
     planted: Sequence[Bug] = BUGS,
     program: str = "tests.simulation",
 ) -> int:
-    """names: of the bugs, all if empty. Prints a line for each. How many are not found. program: runs seeds."""
+    """Print a line for each named mutant, or for all if `names` is empty, and return how many were not detected."""
     if unknown := set(names) - {bug.name for bug in planted}:
-        raise SystemExit(f"no such bug: {', '.join(sorted(unknown))}")
+        raise SystemExit(f"Unknown mutant: {', '.join(sorted(unknown))}")
     bugs = [bug for bug in planted if not names or bug.name in names]
     missed = 0
     with ThreadPoolExecutor(jobs) as pool:
         for bug, found in zip(bugs, pool.map(lambda bug: search(bug, seeds, program), bugs), strict=True):
             missed += FAILED not in found
             print(f"{bug.name}: {found}", flush=True)
-    print(f"{len(bugs) - missed} of {len(bugs)} are found")
+    print(f"Detected {len(bugs) - missed} of {len(bugs)} mutants")
     return missed
 
 
 def search(bug: Bug, seeds: range, program: str) -> str:
-    """The line of the first seed that fails with it. If none does: how many runs it changed at all. A mistake in what is
-    never needed asks for other troubles, and one in what is needed for a better checker.
-    """
+    """Describe the first seed that fails with the mutant or, if none does, how many runs the mutant changed."""
     with tempfile.TemporaryDirectory() as name:
         copy = Path(name)
         plant(bug, copy)
@@ -48,31 +46,31 @@ def search(bug: Bug, seeds: range, program: str) -> str:
         with lines(copy, seeds, program) as found:
             for number, line in enumerate(found, 1):
                 if FAILED in line and not fails_anyway(seeds[number - 1], program):
-                    return f"found after {number} seeds: {line}"
+                    return f"detected after {number} seeds: {line}"
                 runs.add(line.rpartition(" ")[2])
     if not runs:
-        raise RuntimeError(f"{program} does not even begin with {bug.name}")
+        raise RuntimeError(f"{program} does not start with the mutant {bug.name}")
     changed = len(runs - usual_runs(seeds, program))
-    return f"not found in {len(seeds)} seeds, of which {changed} went another way than without it"
+    return f"not detected in {len(seeds)} seeds; it changed {changed} of the runs"
 
 
 @cache
 def fails_anyway(seed: int, program: str) -> bool:
-    """Where nothing is planted. Then it has found nothing."""
+    """Return whether the seed also fails without a mutant."""
     with lines(ROOT, range(seed, seed + 1), program) as usual:
         return FAILED in next(usual)
 
 
 @cache
 def usual_runs(seeds: range, program: str) -> set[str]:
-    """The fingerprints of these seeds where nothing is planted."""
+    """Return the fingerprints of these seeds without a mutant."""
     with lines(ROOT, seeds, program) as usual:
         return {line.rpartition(" ")[2] for line in usual}
 
 
 @contextmanager
 def lines(root: Path, seeds: range, program: str) -> Iterator[Iterator[str]]:
-    """What the program says of each seed, with the broker below `root`."""
+    """Run the seeds with the source tree at `root`, and yield the result line of each."""
     given = ["--seeds", f"{seeds[0]}-{seeds[-1]}", "--jobs", "1"]
     with subprocess.Popen(
         [sys.executable, "-m", program, *given],

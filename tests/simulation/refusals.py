@@ -1,4 +1,4 @@
-"""Calls to a disk that fail for a while, some of them or all: while its process runs, and while it stops and starts."""
+"""Make some or all calls to one disk fail for a while, including while its process stops and starts."""
 
 from __future__ import annotations
 

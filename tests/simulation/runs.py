@@ -1,4 +1,4 @@
-"""Runs of plans: what came of each, and the shortest plan that still fails."""
+"""Run a plan, record its outcome, and shrink a plan that fails."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What all clients and troubles of one run share."""
+"""The state and the constants that all clients and faults of one run share."""
 
 from __future__ import annotations
 

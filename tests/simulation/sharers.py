@@ -1,8 +1,8 @@
-"""Members of a share group that work through each day: every record comes, and none again that one of them has accepted.
+"""Share group members. Every record must be delivered, and no accepted record may be delivered again.
 
-Each has one session after another, as long as the leader gives it anything. Some records are given back, of some nothing is
-said before the connection ends, and some members take about as long as they may hold a record. Where the answer to an
-acknowledgement is lost, nobody knows whether it counts.
+Each member opens one share session after another. Members release some records, disconnect without acknowledging
+others, and sometimes hold a record for about as long as its lock lasts. If the response to an acknowledgement is lost,
+either outcome is allowed.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Sharing:
                 sessions += 1
         if missing := self._missing(end):
             place = f"{self._producer.topic}-{self._producer.index}"
-            raise Surprise(f"{place}: {missing} never come to the share group")
+            raise Surprise(f"{place}: offsets {missing} were never delivered to the share group")
 
     def _missing(self, end: int) -> list[int]:
         said = self._said
@@ -82,7 +82,7 @@ class Sharer(Patient):
     def __init__(self, scene: Scene, producer: Producer, name: str, said: Said) -> None:
         super().__init__(scene)
         self._name, self._said = name, said
-        self._dice = random.Random(f"{scene.seed} {name}")
+        self._rng = random.Random(f"{scene.seed} {name}")
         self._topic, self._index = producer.topic, producer.index
         self._topic_id = self._cluster.brokers[0].metadata.image.topics[self._topic].topic_id
         self._session_epoch = 0  # of the next request in this session
@@ -90,7 +90,7 @@ class Sharer(Patient):
     async def run(self, until: trio.Event) -> None:
         await self._join()
         while not until.is_set():
-            await self.share(self._dice.choice((FEW, MANY)))
+            await self.share(self._rng.choice((FEW, MANY)))
             await self._pace.rest(2)
 
     async def _join(self) -> None:
@@ -128,14 +128,14 @@ class Sharer(Patient):
         with trio.move_on_after(REQUEST_S) as patience:
             try:
                 async with await Client.connect(self._cluster.network, f"b{leader}", 9092) as client:
-                    for _ in range(self._dice.randint(1, MOST_ROUNDS)):
+                    for _ in range(self._rng.randint(1, MOST_ROUNDS)):
                         offsets = await self._fetch(client, most)
                         if not offsets:
                             return
-                        if self._dice.random() < SLOW:
+                        if self._rng.random() < SLOW:
                             patience.deadline += HELD_S
-                            await trio.sleep(HELD_S * self._dice.uniform(0.7, 1.05))
-                        if self._dice.random() >= FORGOTTEN:
+                            await trio.sleep(HELD_S * self._rng.uniform(0.7, 1.05))
+                        if self._rng.random() >= FORGOTTEN:
                             await self._acknowledge(client, offsets)
                         patience.deadline = trio.current_time() + REQUEST_S
             except LOST:
@@ -161,11 +161,11 @@ class Sharer(Patient):
             for offset in range(row.first_offset, row.last_offset + 1)
         ]
         if again := before.intersection(offsets):
-            raise Surprise(f"{self._topic}-{self._index}: {sorted(again)} were accepted, and come again")
+            raise Surprise(f"{self._topic}-{self._index}: accepted offsets {sorted(again)} were redelivered")
         return offsets
 
     async def _acknowledge(self, client: Client, offsets: list[int]) -> None:
-        types = [RELEASE if self._dice.random() < GIVEN_BACK else ACCEPT for _ in offsets]
+        types = [RELEASE if self._rng.random() < GIVEN_BACK else ACCEPT for _ in offsets]
         batches = [
             AcknowledgementBatch(first_offset=offset, last_offset=offset, acknowledge_types=[kind])
             for offset, kind in zip(offsets, types, strict=True)

@@ -1,22 +1,11 @@
-"""Three brokers and their store through crashes, restarts and cuts, all from one seed and on virtual time.
+"""One simulation run: three brokers and their metadata store under faults, on virtual time and determined by a seed.
 
-Somebody writes to a partition and somebody reads it, and others take part: a group commits offsets, copiers copy in
-transactions (copiers.py), a share group works through what is there (sharers.py), an administrator makes, deletes and moves
-topics (administrators.py). Meanwhile the cluster has troubles (troubles.py): brokers are killed, stand still, are cut off or
-slow, have full, lost or old disks, the znodes are away or those of a while ago, and single connections stand still, so that
-what was asked long ago arrives late. plans.py says who and what it is for a seed: histories are short, since most of what
-goes wrong takes two troubles or three, and many short ones find more in the same time than a few long ones.
+Every run has a producer and a consumer. Its plan (plans.py) adds other clients and the faults (troubles.py). Plans are
+short, because most bugs need only two or three faults, and many short runs find more than a few long ones in the same
+time. docs/simulation.md lists the invariants that a run checks.
 
-What must hold:
-
-- nothing that was acknowledged is lost, doubled or reordered, and no reader ever sees something that is gone later;
-- a share group gets everything, and nothing again that it has accepted;
-- the copy is the original: nothing is missing, there twice or out of order, and nothing aborted is ever read;
-- one leader epoch has one leader;
-- after the last trouble everything moves again: all replicas are in sync and hold the same, and no transaction stays open.
-
-Machines lose what they had not synced only while all replicas are in sync, and each log stays whole on one of them: more
-than that cannot be survived without flush.messages.
+A host loses unflushed data only while all replicas are in sync, and each log stays intact on at least one host. No
+Kafka cluster survives more than that without flush.messages.
 """
 
 from __future__ import annotations
@@ -69,16 +58,16 @@ ANYWHERE = (None, 0, 1, 2)  # the leader, or any replica
 END_S = 300.0  # within which all clients get their answers after the last trouble
 
 
-async def commits(scene: Scene, producer: Producer) -> list[Client]:
+async def offset_commits(scene: Scene, producer: Producer) -> list[Client]:
     return [Committer(scene, TOPIC, 0)]
 
 
-async def copies(scene: Scene, producer: Producer) -> list[Client]:
+async def copiers(scene: Scene, producer: Producer) -> list[Client]:
     await scene.create(COPY, PARTITIONS)
     return [Copying(scene, producer), *(Checker(scene, producer, index) for index in range(PARTITIONS))]
 
 
-async def joins(scene: Scene, producer: Producer) -> list[Client]:
+async def group_members(scene: Scene, producer: Producer) -> list[Client]:
     copy = "copy-of-members"
     await scene.create(copy, PARTITIONS)
     return [
@@ -87,31 +76,40 @@ async def joins(scene: Scene, producer: Producer) -> list[Client]:
     ]
 
 
-async def shares(scene: Scene, producer: Producer) -> list[Client]:
+async def share_group(scene: Scene, producer: Producer) -> list[Client]:
     return [Sharing(scene, producer)]
 
 
-async def keeps_a_table(scene: Scene, producer: Producer) -> list[Client]:
+async def compacted_table(scene: Scene, producer: Producer) -> list[Client]:
     await scene.create(TABLE, settings=TABLE_SETTINGS)
     return [Table(scene)]
 
 
-async def keeps_znodes(scene: Scene, producer: Producer) -> list[Client]:
+async def znode_clients(scene: Scene, producer: Producer) -> list[Client]:
     return [ZnodeUsers(scene)]
 
 
-async def writes_alone(scene: Scene, producer: Producer) -> list[Client]:
+async def single_replica(scene: Scene, producer: Producer) -> list[Client]:
     await scene.create(ALONE, len(BROKERS), replicas=1)
     return [Loner(scene, index) for index in range(len(BROKERS))]
 
 
-async def administers(scene: Scene, producer: Producer) -> list[Client]:
+async def admin(scene: Scene, producer: Producer) -> list[Client]:
     return [Administrator(scene)]
 
 
 CLIENTS: dict[str, Callable[[Scene, Producer], Awaitable[list[Client]]]] = {
     each.__name__: each
-    for each in (administers, commits, copies, joins, keeps_a_table, keeps_znodes, shares, writes_alone)
+    for each in (
+        admin,
+        offset_commits,
+        copiers,
+        group_members,
+        compacted_table,
+        znode_clients,
+        share_group,
+        single_replica,
+    )
 }
 """Who may take part, by the names that a plan has for them. The first of them ends first: partitions move for him."""
 
@@ -188,11 +186,11 @@ class Simulation:
             stop.set()
             nursery.cancel_scope.deadline = trio.current_time() + END_S
         if waiting:
-            raise Surprise(f"{END_S:.0f} s after the last trouble {waiting} still get no answer")
+            raise Surprise(f"{waiting} got no response within {END_S:.0f} s after the last fault")
 
     async def _restart_all(self, c: Cluster) -> None:
         """What was in the memory of brokers alone is gone, and nobody has said anything new before he looks."""
-        self.say("--- all brokers are restarted")
+        self.say("--- restarting all brokers")
         async with trio.open_nursery() as nursery:
             for each in list(c.brokers):
                 nursery.start_soon(c.stop, each)
@@ -235,7 +233,7 @@ class Simulation:
                 await trio.sleep(0.1)
         if scope.cancelled_caught:
             known = {place: c.describe(place.rpartition("-")[0]) for place in behind()}
-            raise Surprise(f"these replicas do not get in sync again, as the brokers know them: {known}")
+            raise Surprise(f"these replicas did not rejoin the ISR (each broker's view): {known}")
 
     async def _no_transaction_is_open(self, c: Cluster) -> None:
         """Neither for its coordinator nor in a partition."""
@@ -255,4 +253,4 @@ class Simulation:
             while await still_open():  # noqa: ASYNC110
                 await trio.sleep(0.1)
         if scope.cancelled_caught:
-            raise Surprise(f"these stay open: {await still_open()}")
+            raise Surprise(f"these transactions remain open: {await still_open()}")

@@ -1,4 +1,4 @@
-"""Tells what happened in a run that failed: in time order, and only what has to do with the record that is missing."""
+"""The timeline of a run, filtered to the events that concern the record named in the failure."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Story(logging.Handler):
         told = [line for line in self._lines if not is_beside_the_point(line.text, found)]
         for _, same in groupby(told, lambda line: line[1:]):
             first, *others = same
-            yield f"{first}{f' (and {len(others)} times more)' if others else ''}"
+            yield f"{first}{f' ({len(others) + 1} times)' if others else ''}"
 
 
 def is_beside_the_point(text: str, record: re.Match[str] | None) -> bool:

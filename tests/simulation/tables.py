@@ -1,8 +1,8 @@
-"""Who keeps a table in a compacted topic, as stream processors keep their state: the last committed value of a key counts.
+"""A client that stores a table in a compacted topic, as stream processors do: the last committed value of a key counts.
 
-The records are written in transactions, of which some are aborted, and some delete keys. Segments are small, so that
-compaction is always at work behind the writer. At the end it has all of them to work on, behind a transaction that gives
-each key another value and is aborted: whoever reads the topic from its start gets the table even so.
+It writes in transactions, aborts some of them, and deletes some keys. Segments are small, so the log cleaner is always
+active. At the end, the client overwrites every key in a transaction that it aborts, and waits for the cleaner. A
+consumer that reads the topic from its start must still get the committed table.
 """
 
 from __future__ import annotations
@@ -39,17 +39,17 @@ class Table:
         self._cluster = scene.cluster
         self._say = scene.say
         self._pace = scene.pace
-        self._dice = random.Random(f"{scene.seed} table")
-        self._producer = Producer(scene.cluster, "keeper of a table", older=self._dice.random() < 0.5)
-        self._rests_within = self._dice.random() < 0.5  # as Kafka Streams, whose transaction is always open
+        self._rng = random.Random(f"{scene.seed} table")
+        self._producer = Producer(scene.cluster, "keeper of a table", older=self._rng.random() < 0.5)
+        self._rests_within = self._rng.random() < 0.5  # as Kafka Streams, whose transaction is always open
         self._kept: dict[bytes, set[bytes | None]] = {key: {None} for key in KEYS}
         self._written = 0
 
     async def run(self, until: trio.Event) -> None:
         await self._producer.begin()
         while not until.is_set():
-            keys = self._dice.sample(KEYS, self._dice.randint(1, len(KEYS)))
-            await self._write(keys, committed=self._dice.random() >= ABORTED)
+            keys = self._rng.sample(KEYS, self._rng.randint(1, len(KEYS)))
+            await self._write(keys, committed=self._rng.random() >= ABORTED)
             await self._pace.rest(0 if self._rests_within else 4)
 
     async def _write(self, keys: list[bytes], committed: bool) -> None:
@@ -57,7 +57,7 @@ class Table:
         keyed: list[Keyed] = []
         for key in keys:
             self._written += 1
-            keyed.append((key, None if self._dice.random() < DELETED else b"%d" % self._written))
+            keyed.append((key, None if self._rng.random() < DELETED else b"%d" % self._written))
         try:
             await self._producer.send(TABLE, 0, keyed=keyed)
             await self._pace.rest(4 if self._rests_within else 0)
@@ -66,7 +66,7 @@ class Table:
                 self._kept |= {key: {value} for key, value in keyed}
         except Refused as refusal:
             if refusal.code not in FENCED and refusal.code is not ErrorCode.UNKNOWN_PRODUCER_ID:
-                raise Surprise(f"who keeps a table is refused: {refusal.code.name}") from refusal
+                raise Surprise(f"the table's producer got {refusal.code.name}") from refusal
             if committed:
                 for key, value in keyed:
                     self._kept[key].add(value)
@@ -83,7 +83,7 @@ class Table:
             for record in await Session(self._cluster).committed_records(TABLE):
                 found[record.key] = record.value
         if patience.cancelled_caught:
-            raise Surprise(f"{TABLE}-0 cannot be written and read again")
+            raise Surprise(f"{TABLE}-0 did not become writable and readable again")
         for key, allowed in self._kept.items():
             if found.get(key) not in allowed:
-                raise Surprise(f"{TABLE}-0: {key!r} is {found.get(key)!r}, and {allowed} was written last")
+                raise Surprise(f"{TABLE}-0: {key!r} is {found.get(key)!r}, but must be one of {allowed}")

@@ -28,8 +28,8 @@ def takes_it_for_flushed(follower: Partition) -> None:
 @pytest.mark.parametrize(
     ("spoil", "told"),
     [
-        (loses_the_log, r"offset 1 was taken for committed, .* which is in sync, .* ends at 0"),
-        (takes_it_for_flushed, r"u-0: all up to 2 counts as flushed, and .* is not synced"),
+        (loses_the_log, r"offset 1 was committed in epoch 0, .* which is in sync, .* ends at 0"),
+        (takes_it_for_flushed, r"u-0: the recovery point is 2, but .* is not synced"),
     ],
 )
 def test_what_is_wrong_with_a_follower(spoil: Callable[[Partition], None], told: str) -> None:

@@ -55,18 +55,18 @@ def swap(history: History) -> None:
 @pytest.mark.parametrize(
     ("spoil", "found"),
     [
-        (lose, "t-0: record 3 is lost: it was acknowledged at offset 3, and is not there in the end"),
-        (abort, "t-0: record 3 was aborted, and who reads in the end has read it at offset 3"),
+        (lose, "t-0: record 3 is lost: it was acknowledged at offset 3, but is not in the final log"),
+        (abort, "t-0: record 3 was aborted, but the final reader read it at offset 3"),
         (
             replace,
-            "t-0: record 2 was read before it was committed: a reader got 2.1 at offset 2, where 2.2 is in the end",
+            "t-0: record 2 was read before it was committed: a reader got 2.1 at offset 2, where the final log has 2.2",
         ),
         (
             take_back,
-            "t-0: record 4 was read before it was committed: a reader got 4.1 at offset 4, where nothing is in the end",
+            "t-0: record 4 was read before it was committed: a reader got 4.1 at offset 4, where the final log has nothing",
         ),
-        (double, "t-0: record 3 is there twice for who reads in the end, at offsets 3 and 4"),
-        (swap, "t-0: record 2 is out of order: who reads in the end got it at offset 3, after record 3"),
+        (double, "t-0: record 3 is duplicated: the final reader got it at offsets 3 and 4"),
+        (swap, "t-0: record 2 is out of order: the final reader got it at offset 3, after record 3"),
     ],
 )
 def test_a_wrong_history(spoil: Callable[[History], None], found: str) -> None:

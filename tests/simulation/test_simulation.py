@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from dataclasses import replace
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.__main__ import command_for, options
 from tests.simulation.kinds import KINDS
 from tests.simulation.plans import plan_of
 from tests.simulation.planted import BUGS
@@ -42,7 +44,7 @@ def test_a_seed_repeats_exactly() -> None:
     """So that what it finds can be followed: also where objects lie in another order in memory, as sets have them, where
     strings have other hashes, and after other seeds. All brokers stop in it, and with them their connections.
     """
-    given = ["--kind", "znodes restored", "--troubles", "1", "--jobs", "1"]
+    given = ["--kind", "store restored", "--faults", "1", "--jobs", "1"]
     runs = []
     with (
         begun("--seeds", "5-6", *given) as first,
@@ -67,6 +69,15 @@ def test_a_part_of_a_plan_is_left_out() -> None:
     assert plan.without("2", left_out) == replace(plan, troubles=(first, third), clients=(kept,))
 
 
+def test_reproduction_command_keeps_the_options_that_affect_the_plan() -> None:
+    given = options().parse_args(
+        ["--seeds", "1-9", "--kind", "power cut", "--faults", "2", "--without", "admin"]
+    )
+    repeated = options().parse_args(shlex.split(command_for(7, given, ["2"]))[3:])
+    assert (repeated.seed, repeated.kind, repeated.faults) == (7, ["power cut"], 2)
+    assert repeated.without == ["admin", "2"]
+
+
 def test_a_story_is_about_the_record_that_is_lost() -> None:
     story = Story()
     for number in range(20):
@@ -85,7 +96,7 @@ def test_a_story_is_about_the_record_that_is_lost() -> None:
         "10.000",
         "20.000",
     ]
-    assert told[-1].endswith("it is quiet (and 1 times more)")
+    assert told[-1].endswith("it is quiet (2 times)")
     assert not any("u-0" in line for line in told)
 
 

@@ -1,7 +1,7 @@
-"""What happens to the cluster of a simulation.
+"""The faults that the simulation injects into a cluster.
 
-Each kind of trouble is a method whose first line says what it is; the plan says which comes when, and whom it befalls.
-Copies of disks are taken now and then while everything runs, as backups are, and come back later (losses.py).
+Each fault kind is a method. The plan determines when a fault occurs and which broker it affects. Disks are backed up at
+random moments while the cluster runs, and the faults in losses.py restore these backups.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Troubles:
         self._links = links
         self._say = scene.say
         self._in_sync = in_sync
-        self._dice = random.Random(scene.seed)
+        self._rng = random.Random(scene.seed)
         self._copies: dict[int, MemoryDisk] = {}
         self._copied_znodes: list[MemoryDisk] = []  # the latest, if there is one
         self._victims: list[int] = []
@@ -66,7 +66,7 @@ class Troubles:
     async def befall(self, trouble: Trouble, happen: Callable[[Self, int], Awaitable[None]]) -> None:
         """It happens, and is over."""
         own = copy(self)  # others may happen meanwhile
-        own._dice = random.Random(trouble.dice)
+        own._rng = random.Random(trouble.dice)
         await own._befall(trouble, happen)
 
     async def _befall(self, trouble: Trouble, happen: Callable[[Self, int], Awaitable[None]]) -> None:
@@ -75,11 +75,11 @@ class Troubles:
         victim = self._victim(trouble.role)
         self._victims.append(victim)
         self._scene.pace.hurry()
-        self._say(f"--- {trouble}, broker {victim}")
+        self._say(f"--- fault {trouble}, broker {victim}")
         await happen(self, victim)
-        self._say(f"--- {trouble.number}: over")
+        self._say(f"--- fault {trouble.number} ended")
         self._scene.pace.hurry()
-        if self._dice.random() < 0.5:
+        if self._rng.random() < 0.5:
             self._copy()
 
     def heal_network(self) -> None:
@@ -90,7 +90,7 @@ class Troubles:
     def _victim(self, role: str) -> int:
         """Whoever has that role now, as far as anybody knows, or whoever is in trouble already."""
         running = sorted(self._cluster.brokers)
-        if self._victims and self._victims[-1] in running and self._dice.random() < AGAIN:
+        if self._victims and self._victims[-1] in running and self._rng.random() < AGAIN:
             return self._victims[-1]
         leader = self._cluster.partition(TOPIC).leader
         found = {
@@ -99,14 +99,14 @@ class Troubles:
             CONTROLLER: [self._cluster.controller],
             COORDINATOR: [state_of(self._cluster, (topic, 0))["leader"] for topic in COORDINATED],
         }.get(role, running)
-        return self._dice.choice([each for each in found if each in running] or running)
+        return self._rng.choice([each for each in found if each in running] or running)
 
     def _copy(self) -> None:
         """A backup of one broker and of the znodes. Those of a cluster that has no coordinators yet are worth nothing."""
         running = sorted(self._cluster.brokers)
         if not running:  # another trouble still has them all
             return
-        broker_id = self._dice.choice(running)
+        broker_id = self._rng.choice(running)
         self._copies[broker_id] = self._disk(f"b{broker_id}")
         # One that is put back into the very same directory cannot be told.
         self._copies[broker_id].copies += 1
@@ -124,7 +124,7 @@ class Troubles:
         self.heal_network()
         with trio.fail_after(START_S):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._hinder, self._dice.random(), self._dice.choice((0.01, 0.1, 1, 3)))
+                nursery.start_soon(self._hinder, self._rng.random(), self._rng.choice((0.01, 0.1, 1, 3)))
                 await self._cluster.start(*brokers)
 
     async def _hinder(self, chance: float, after_s: float) -> None:
@@ -133,7 +133,7 @@ class Troubles:
             return
         await trio.sleep(after_s)
         others = sorted(self._cluster.brokers)
-        self._say(f"--- meanwhile: {chance:.2f}")
+        self._say(f"--- extra fault during startup (random value {chance:.2f})")
         if chance < 0.1:
             await self._znodes_away(0)
         elif chance < 0.2:
@@ -143,7 +143,7 @@ class Troubles:
         elif others and chance < 0.4:
             await self._full_disk(others[0])
         elif others:
-            killed = self._dice.choice(others)
+            killed = self._rng.choice(others)
             self._cluster.kill(killed)
             await self._cluster.start(killed)
 
@@ -155,7 +155,7 @@ class Troubles:
 
     async def _stay_away(self, victim: int) -> None:
         """For a while; if it is a long one, others take over all that one of them may lead."""
-        away_s = self._dice.choice(AWAY_S)
+        away_s = self._rng.choice(AWAY_S)
         await trio.sleep(away_s)
         if away_s < max(AWAY_S):
             return
@@ -167,7 +167,7 @@ class Troubles:
                 await trio.sleep(0.5)
             return
         raise Surprise(
-            f"broker {victim} is gone, and the cluster still counts on it for {self._left_behind(victim)}"
+            f"broker {victim} is down, but the cluster still relies on it for {self._left_behind(victim)}"
         )
 
     def _left_behind(self, gone: int) -> list[str]:
@@ -188,7 +188,7 @@ class Troubles:
     async def _kill_two(self, victim: int) -> None:
         """kill -9 of two brokers at once, whose machine is the same. The third one goes on."""
         self.heal_network()
-        killed = [victim, self._dice.choice([each for each in BROKERS if each != victim])]
+        killed = [victim, self._rng.choice([each for each in BROKERS if each != victim])]
         for each in killed:
             self._cluster.kill(each)
         for each in killed:
@@ -199,28 +199,28 @@ class Troubles:
         """A broker is stopped, and leaves the ISR. As it comes back the two others are killed, whose machine is the same."""
         self.heal_network()
         await self._cluster.stop(victim)
-        await trio.sleep(self._dice.choice(AWAY_S[:-1]))
+        await trio.sleep(self._rng.choice(AWAY_S[:-1]))
         killed = list(self._cluster.brokers)
         for each in killed:
             self._cluster.kill(each)
-            await trio.sleep(self._dice.choice((0, 0.5, 2)))
+            await trio.sleep(self._rng.choice((0, 0.5, 2)))
         with trio.fail_after(START_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cluster.start, victim)
                 await trio.sleep(max(AWAY_S))
-                for each in self._dice.sample(killed, len(killed)):
+                for each in self._rng.sample(killed, len(killed)):
                     nursery.start_soon(self._cluster.start, each)
-                    await trio.sleep(self._dice.choice(AWAY_S))
+                    await trio.sleep(self._rng.choice(AWAY_S))
 
     async def _crash_loop(self, victim: int) -> None:
         """All brokers die, and each one that comes back dies again soon, until the reason is gone."""
         self.heal_network()
         for each in list(self._cluster.brokers):
             self._cluster.kill(each)
-        for _ in range(self._dice.choice((2, 3, 4))):
-            each = self._dice.choice(BROKERS)
+        for _ in range(self._rng.choice((2, 3, 4))):
+            each = self._rng.choice(BROKERS)
             await self._start(each)
-            await trio.sleep(self._dice.choice((0.5, 3, 8)))
+            await trio.sleep(self._rng.choice((0.5, 3, 8)))
             if each in self._cluster.brokers:
                 self._cluster.kill(each)
         await self._start(*BROKERS)
@@ -229,18 +229,18 @@ class Troubles:
         """A request kills whoever leads, and is sent again to the next one."""
         self.heal_network()
         async with trio.open_nursery() as nursery:
-            for _ in range(self._dice.choice((2, 4, 6))):
+            for _ in range(self._rng.choice((2, 4, 6))):
                 leader = state_of(self._cluster, (TOPIC, 0))["leader"]
                 if leader in self._cluster.brokers:
                     self._cluster.kill(leader)
                     nursery.start_soon(self._cluster.start, leader)
-                await trio.sleep(self._dice.choice((0.05, 0.2, 1, 3)))
+                await trio.sleep(self._rng.choice((0.05, 0.2, 1, 3)))
 
     async def _crash(self, victim: int) -> None:
         """A power cut, which takes what one machine had not synced; with some machines one after the other."""
-        for _ in range(self._dice.choice((1, 1, 3))):
+        for _ in range(self._rng.choice((1, 1, 3))):
             await self._spare(victim)
-            self._cluster.kill(victim, self._dice)
+            self._cluster.kill(victim, self._rng)
             await self._stay_away(victim)
             await self._start(victim)
 
@@ -274,17 +274,17 @@ class Troubles:
         with trio.fail_after(START_S):
             async with trio.open_nursery() as nursery:
                 for each in BROKERS:
-                    nursery.start_soon(start, each, self._dice.choice(AWAY_S))
+                    nursery.start_soon(start, each, self._rng.choice(AWAY_S))
 
     async def _upgrade(self, victim: int) -> None:
         """All brokers are restarted, one after the other, whatever moves at that time."""
-        for each in self._dice.sample(BROKERS, len(BROKERS)):
+        for each in self._rng.sample(BROKERS, len(BROKERS)):
             await self._stop(each)
 
     async def _cut(self, victim: int) -> None:
         """Two brokers do not reach each other, or one does not reach the other, until the next `heal`."""
-        other = self._dice.choice([each for each in BROKERS if each != victim])
-        self._network.cut(f"b{victim}", f"b{other}", one_way=self._dice.random() < 0.3)
+        other = self._rng.choice([each for each in BROKERS if each != victim])
+        self._network.cut(f"b{victim}", f"b{other}", one_way=self._rng.random() < 0.3)
         await self._last()
 
     async def _cut_off(self, victim: int) -> None:
@@ -295,16 +295,16 @@ class Troubles:
 
     async def _last(self) -> None:
         """Long enough that others are elected, or not."""
-        await trio.sleep(self._dice.choice(LASTS_S))
+        await trio.sleep(self._rng.choice(LASTS_S))
 
     async def _break_connections(self, victim: int) -> None:
         """Those of brokers with each other and with the znodes are reset again and again: what was under way is lost."""
-        for _ in range(self._dice.choice((2, 10, 30))):
+        for _ in range(self._rng.choice((2, 10, 30))):
             for each, far in self._connections():
-                if self._dice.random() < RESET:
+                if self._rng.random() < RESET:
                     each.break_off()
                     far.break_off()
-            await trio.sleep(self._dice.uniform(0, 1))
+            await trio.sleep(self._rng.uniform(0, 1))
 
     def _connections(self) -> list[tuple[MemoryTransport, MemoryTransport]]:
         """Those of brokers with each other and with the znodes, as each end has them: this one, and the other one."""
@@ -320,14 +320,14 @@ class Troubles:
         through the network is broken. So requests arrive long after later ones, and maybe after the end of who sent them.
         Nothing heals that but time.
         """
-        share, lasts_s = self._dice.choice(HELD_UP), self._dice.choice(HELD_UP_S)
-        senders = self._dice.choice((HOSTS, (f"b{victim}",)))
+        share, lasts_s = self._rng.choice(HELD_UP), self._rng.choice(HELD_UP_S)
+        senders = self._rng.choice((HOSTS, (f"b{victim}",)))
         until = trio.current_time() + lasts_s
         self._links.held_until = max(self._links.held_until, until)
         known: set[MemoryTransport] = set()
         while (left_s := until - trio.current_time()) > AT_WORK_S:
             for each, _far in self._connections():
-                if each not in known and each.owner.host_name in senders and self._dice.random() < share:
+                if each not in known and each.owner.host_name in senders and self._rng.random() < share:
                     each.hold_up(left_s)
                 known.add(each)
             await trio.sleep(1)
@@ -336,23 +336,23 @@ class Troubles:
 
     async def _ambush(self, victim: int) -> None:
         """Requests of one kind are late (ambush.py), and just then a broker has a short trouble, again and again."""
-        await Ambush(self._scene, self._links, self._dice, self.heal_network).run()
+        await Ambush(self._scene, self._links, self._rng, self.heal_network).run()
 
     async def _slow(self, victim: int) -> None:
         """What comes to a broker, or goes out from it, is late until the next `heal`. Its news may be, and nothing else."""
         others = ["zk", *(f"b{each}" for each in BROKERS if each != victim)]
-        late = self._dice.choice((others, others[:1], [self._dice.choice(others)]))
-        inwards = self._dice.random() < 0.7
+        late = self._rng.choice((others, others[:1], [self._rng.choice(others)]))
+        inwards = self._rng.random() < 0.7
         for other in late:
             self._links.slow(
-                *((other, f"b{victim}") if inwards else (f"b{victim}", other)), self._dice.choice((0.2, 1, 4))
+                *((other, f"b{victim}") if inwards else (f"b{victim}", other)), self._rng.choice((0.2, 1, 4))
             )
         await self._last()
 
     async def _slow_disk(self, victim: int) -> None:
         """The disk of a broker, or of the znodes' server, takes long for all that it is to write, until the next `heal`."""
-        host = self._dice.choice((f"b{victim}", f"b{victim}", "zk"))
-        self._links.slow_disk(host, self._dice.choice((0.3, 1, 4)))
+        host = self._rng.choice((f"b{victim}", f"b{victim}", "zk"))
+        self._links.slow_disk(host, self._rng.choice((0.3, 1, 4)))
         await self._last()
 
     async def _heal(self, victim: int) -> None:
@@ -362,7 +362,7 @@ class Troubles:
     async def _pause(self, victim: int) -> None:
         """One process stands still for a while, or until somebody kills it."""
         self._cluster.pause(victim)
-        await trio.sleep(self._dice.choice((1, 4, 8, 15)))
+        await trio.sleep(self._rng.choice((1, 4, 8, 15)))
         self._cluster.resume(victim)
 
     async def _pause_all(self, victim: int) -> None:
@@ -370,7 +370,7 @@ class Troubles:
         paused = list(self._cluster.brokers)
         for each in paused:
             self._cluster.pause(each)
-        await trio.sleep(self._dice.choice((1, 4, 8, 15)))
+        await trio.sleep(self._rng.choice((1, 4, 8, 15)))
         for each in paused:  # also who is to stop by now
             self._cluster.resume(each)
 
@@ -378,35 +378,35 @@ class Troubles:
         """Something else fills the disk of a broker for a while."""
         disk = self._cluster.host(victim).disk
         disk.capacity = disk.used_bytes
-        await trio.sleep(self._dice.choice((2, 10, 30)))
+        await trio.sleep(self._rng.choice((2, 10, 30)))
         self._cluster.host(victim).disk.capacity = None  # its machine may have been started again
 
     async def _no_descriptors(self, victim: int) -> None:
         """Something takes the file descriptors of a broker's machine, or of the znodes': files fail to open."""
-        who = self._dice.choice((victim, victim, ZNODES))
-        await refuse(self._cluster, who, errno.ENFILE, NEED_A_DESCRIPTOR, self._dice)
+        who = self._rng.choice((victim, victim, ZNODES))
+        await refuse(self._cluster, who, errno.ENFILE, NEED_A_DESCRIPTOR, self._rng)
 
     async def _failing_disk(self, victim: int) -> None:
         """The disk of a broker fails to read or to write, and is well again."""
-        kinds = self._dice.choice((CAN_BE_REPEATED, *((each,) for each in CAN_BE_REPEATED)))
-        await refuse(self._cluster, victim, errno.EIO, kinds, self._dice)
+        kinds = self._rng.choice((CAN_BE_REPEATED, *((each,) for each in CAN_BE_REPEATED)))
+        await refuse(self._cluster, victim, errno.EIO, kinds, self._rng)
 
     async def _kill_all(self, victim: int) -> None:
         """kill -9 of all brokers, at once or one after the other. So they come back."""
         self.heal_network()
-        between_s = self._dice.choice((0, 0, 1, 9))
+        between_s = self._rng.choice((0, 0, 1, 9))
         lives = log_lives(self._cluster)
-        for each in self._dice.sample(BROKERS, len(BROKERS)):
+        for each in self._rng.sample(BROKERS, len(BROKERS)):
             if each in self._cluster.brokers:
                 self._cluster.kill(each)
                 await trio.sleep(between_s)
-        order = self._dice.sample(BROKERS, len(BROKERS))
-        away_s = self._dice.choice(AWAY_S)
+        order = self._rng.sample(BROKERS, len(BROKERS))
+        away_s = self._rng.choice(AWAY_S)
         await trio.sleep(away_s)
         states = list(partition_states(self._cluster))
         for number, each in enumerate(order):
             if number:
-                await trio.sleep(self._dice.choice(AWAY_S))
+                await trio.sleep(self._rng.choice(AWAY_S))
             await self._start(each)
             if away_s and not between_s:  # nothing that was written last was under way any more
                 await self._lead(
@@ -422,7 +422,7 @@ class Troubles:
                 if all(state["leader"] in self._cluster.brokers or not state["isr"] for state in states):
                     return
                 await trio.sleep(0.5)
-        raise Surprise(f"broker {back} is back, and nobody leads what it had in sync: {states}")
+        raise Surprise(f"broker {back} is back, but partitions with it in the ISR have no leader: {states}")
 
     async def _power_cut(self, victim: int) -> None:
         """All machines lose power at once, and all are back in time. Each log is whole on one of the disks, unless it is
@@ -435,7 +435,7 @@ class Troubles:
             for each in broker.replicas:
                 holders.setdefault(f"{each.topic}-{each.index}", []).append(broker_id)
         whole: dict[str, int | None] = {
-            log: self._dice.choice(found) for log, found in sorted(holders.items())
+            log: self._rng.choice(found) for log, found in sorted(holders.items())
         }
         if "log.flush.interval.messages" in self._cluster.settings:
             whole = dict.fromkeys(whole)
@@ -447,14 +447,14 @@ class Troubles:
                     disk.open(path).fsync()
             disk.sync_directory("/")
         for each in BROKERS:
-            self._cluster.kill(each, self._dice)
+            self._cluster.kill(each, self._rng)
         await self._return_all()
 
     async def _znodes_away(self, victim: int) -> None:
         """Nobody reaches the znodes for a while, which may be longer than a session lasts."""
         for each in BROKERS:
             self._network.cut(f"b{each}", "zk")
-        await trio.sleep(self._dice.choice((2, 8, 20)))
+        await trio.sleep(self._rng.choice((2, 8, 20)))
         self.heal_network()
 
     async def _wrong_clock(self, victim: int) -> None:
@@ -462,17 +462,17 @@ class Troubles:
         clock = self._cluster.brokers[victim].clock
         assert isinstance(clock, VirtualClock)
         clock.set(
-            self._cluster.world.clock.now_ms() + self._dice.choice((-3_600_000, -60_000, 60_000, 3_600_000))
+            self._cluster.world.clock.now_ms() + self._rng.choice((-3_600_000, -60_000, 60_000, 3_600_000))
         )
 
     async def _store_killed(self, victim: int) -> None:
         """kill -9 of the znodes' server, which comes back."""
         self._cluster.kill_store()
-        await trio.sleep(self._dice.choice(AWAY_S))
+        await trio.sleep(self._rng.choice(AWAY_S))
         await self._cluster.start_store()
 
     async def _store_crashed(self, victim: int) -> None:
         """The machine of the znodes' server loses power, and what it had not synced."""
-        self._cluster.kill_store(dice=self._dice)
-        await trio.sleep(self._dice.choice(AWAY_S))
+        self._cluster.kill_store(dice=self._rng)
+        await trio.sleep(self._rng.choice(AWAY_S))
         await self._cluster.start_store()

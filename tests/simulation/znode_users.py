@@ -1,7 +1,7 @@
-"""Programs of others that keep something in the same znodes: a counter, items in a queue, and somebody who watches that.
+"""ZooKeeper clients that share the cluster's metadata store: a counter, a queue, and a watcher of the queue.
 
-Nobody may lose a write that was acknowledged, nor do one twice. Where the answer is lost nobody knows, and each such write
-counts once at most. Two count up, so that each often finds a version that is not there any more.
+No acknowledged write may be lost or applied twice. A write whose response was lost may be applied at most once. Two
+clients increment the counter, so that version conflicts are frequent.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class ZnodeUsers:
         self._scene = scene
         self._cluster = scene.cluster
         self._pace = scene.pace
-        self._dice = random.Random(f"{scene.seed} znodes")
+        self._rng = random.Random(f"{scene.seed} znodes")
         self._counted = self._perhaps = 0
         self._added: dict[str, bytes] = {}  # by path
         self._heard: list[str] = []  # names of items
@@ -50,7 +50,7 @@ class ZnodeUsers:
         store = ClientStore(
             "zk:2181",
             timeout_ms=SESSION_MS,
-            random_bytes=self._dice.randbytes,
+            random_bytes=self._rng.randbytes,
             connect=connect or self._cluster.network.connect,
         )
         async with trio.open_nursery() as nursery:
@@ -90,7 +90,7 @@ class ZnodeUsers:
         step = SetData(COUNTER, b"%d" % (int(data or b"0") + 1), stat.version)
         self._perhaps += 1
         try:
-            if self._dice.random() < 0.5:
+            if self._rng.random() < 0.5:
                 await store.set(*step)
             else:
                 await store.multi([Check(COUNTER, stat.version), step._replace(version=-1)])
@@ -107,7 +107,7 @@ class ZnodeUsers:
     async def _add(self, store: ClientStore) -> None:
         """Often just when who watches has no connection. Raises: Surprise."""
         await self._pace.rest(4)
-        if self._watching is not None and self._dice.random() < BROKEN:
+        if self._watching is not None and self._rng.random() < BROKEN:
             await trio.aclose_forcefully(self._watching)
         self._tried += 1
         data = b"%d" % self._tried
@@ -121,7 +121,7 @@ class ZnodeUsers:
             while not self._scene.took_back and self._unheard():  # noqa: ASYNC110 - others hear
                 await trio.sleep(PAUSE_S)
         if patience.cancelled_caught:
-            raise Surprise(f"who watches {ITEMS} does not hear of {self._unheard()}")
+            raise Surprise(f"the watcher of {ITEMS} was not notified of {self._unheard()}")
 
     def _unheard(self) -> set[str]:
         return self._added.keys() - {f"{ITEMS}/{name}" for name in self._heard}
@@ -141,9 +141,9 @@ class ZnodeUsers:
         count = int(data or b"0")
         if not self._counted <= count <= self._counted + self._perhaps:
             raise Surprise(
-                f"{COUNTER} is {count}: {self._counted} steps were acknowledged, and {self._perhaps} more may count"
+                f"{COUNTER} is {count}, but {self._counted} increments were acknowledged and {self._perhaps} are uncertain"
             )
         if not self._added.items() <= items.items():
             raise Surprise(f"these znodes are lost: {sorted(self._added.keys() - items.keys())}")
         if len({*items.values()}) < len(items):
-            raise Surprise(f"something was added twice to {ITEMS}: {items}")
+            raise Surprise(f"an item was added twice to {ITEMS}: {items}")

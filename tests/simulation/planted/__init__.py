@@ -1,6 +1,7 @@
-"""Mistakes that a good engineer could make, for `python -m tests.simulation --planted`: it tells which of them are found.
+"""The mutants for `python -m tests.simulation --mutants`: plausible bugs that the simulation should detect.
 
-Each file has those of one part of the broker, and nothing that the broker runs knows of them.
+Each module covers one part of the broker. A mutant is applied to a copy of the source, so the product contains no hooks
+for it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the conformance suite plants, too: `Bug` and `Edit`, and how one is put into a copy of the broker."""
+"""The mutant types and the function that applies a mutant, shared with the tests of the conformance suite."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The controller: who leads, and who may come into the ISR."""
+"""Mutants of leader election and of the controller's ISR checks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Committed offsets, members of groups, and what share groups have done with records."""
+"""Mutants of offset commits, group membership and share groups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log on the disk: recovery, cuts, retention, compaction, and what is known beside the batches."""
+"""Mutants of the log: recovery, truncation, retention, compaction and auxiliary files."""
 
 from __future__ import annotations
 

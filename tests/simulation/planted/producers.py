@@ -1,4 +1,4 @@
-"""Idempotent producers, as partitions know them."""
+"""Mutants of the state of idempotent producers."""
 
 from __future__ import annotations
 

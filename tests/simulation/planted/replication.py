@@ -1,4 +1,4 @@
-"""Leaders and followers."""
+"""Mutants of leaders and followers."""
 
 from __future__ import annotations
 

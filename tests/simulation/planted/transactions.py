@@ -1,4 +1,4 @@
-"""The transaction coordinator, its markers, and who is fenced."""
+"""Mutants of the transaction coordinator, its markers and fencing."""
 
 from __future__ import annotations
 

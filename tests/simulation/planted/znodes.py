@@ -1,4 +1,4 @@
-"""The store of the cluster's metadata, and its client."""
+"""Mutants of the metadata store and its client."""
 
 from __future__ import annotations
 
