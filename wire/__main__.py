@@ -1,4 +1,4 @@
-"""`python -m wire`: the declared protocol, for people and for other programs."""
+"""The entry point of `python -m wire`."""
 
 import sys
 

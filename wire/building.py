@@ -1,4 +1,4 @@
-"""Writes the source of build(obj); see `wire.codegen`."""
+"""The generator of the source of `build(obj)`. See `wire.codegen`."""
 
 from __future__ import annotations
 
@@ -16,23 +16,22 @@ ONE_BYTE = tuple(bytes((n,)) for n in range(128))
 
 @cache
 def short_packers(letter: str, length: str) -> tuple[Any, ...]:
-    """pack of short arrays of a number type, by count. length: the letter of the count that goes in front, or ""."""
+    """Return `pack` functions for short arrays, indexed by count. `length` is the format of the count prefix, or ""."""
     return tuple(struct_of(f"{length}{count}{letter}").pack for count in range(SHORT_ARRAY))
 
 
 def is_empty(struct: Struct) -> bool:
-    """Whether nothing of it is written in this version."""
+    """Return whether the struct takes no bytes in this version."""
     return not struct.fields and struct.tagged is None
 
 
 class BuilderWriter(SourceWriter):
-    """Writes build(obj)."""
-
     def __init__(self) -> None:
         super().__init__()
-        self.pending: list[tuple[str, str]] = []  # (format letter, expression)
+        # Numbers to pack with one call: (format letter, expression).
+        self.pending: list[tuple[str, str]] = []
         self.has_records = False
-        self.list = "out"  # the list of pieces that `w` appends to
+        self.list = "out"  # The list that the generated `w` appends to.
         self.names.update(
             V=ONE_BYTE,
             LV=uvarint,
@@ -45,7 +44,7 @@ class BuilderWriter(SourceWriter):
         )
 
     def packed(self, extra: str = "") -> str:
-        """An expression for the pending run; extra: more letters and arguments, as "B n" or "x"."""
+        """Return an expression that packs the pending numbers. `extra` adds a format and its argument: "B n", or "x"."""
         letters, _, argument = extra.partition(" ")
         fmt = "".join(letter for letter, _ in self.pending) + letters
         arguments = [expression for _, expression in self.pending] + ([argument] if argument else [])
@@ -56,17 +55,17 @@ class BuilderWriter(SourceWriter):
             self.put(f"w({self.packed()})")
             self.pending.clear()
 
-    def flush_varint(self, long: str) -> None:
-        """The pending run and the varint n behind it."""
+    def flush_varint(self, long_encoder: str) -> None:
+        """Emit the pending numbers, followed by the varint `n`."""
         if not self.pending:
-            self.put(f"w(V[n] if n < 128 else {long}(n))")
+            self.put(f"w(V[n] if n < 128 else {long_encoder}(n))")
             return
         self.put(f"if n < 128: w({self.packed('B n')})")
-        self.put(f"else: w({self.packed()}); w({long}(n))")
+        self.put(f"else: w({self.packed()}); w({long_encoder}(n))")
         self.pending.clear()
 
     def struct(self, tree: Struct, var: str) -> None:
-        """All fields; a run may stay pending."""
+        """Emit all fields. Trailing numbers may stay pending."""
         for name, shape in tree.fields:
             self.value(shape, f"{var}.{name}")
         if tree.tagged is not None:
@@ -75,7 +74,7 @@ class BuilderWriter(SourceWriter):
     def value(self, shape: Any, source: str) -> None:
         if isinstance(shape, Number):
             if shape == UUID:
-                self.put(f"if len({source}) != 16: fail('a uuid is 16 bytes')")
+                self.put(f"if len({source}) != 16: fail('a UUID must be 16 bytes')")
             self.pending.append((shape.letter, source))
         elif isinstance(shape, Struct):
             var = self.name("o")
@@ -92,25 +91,25 @@ class BuilderWriter(SourceWriter):
         else:
             self.sized(shape, source)
 
-    def length(self, shape: Sized | List, long: str) -> None:
-        """The pending run and the length in front; n: as it is written."""
+    def length(self, shape: Sized | List, long_encoder: str) -> None:
+        """Emit the pending numbers and the length prefix, whose encoded value is in `n`."""
         if shape.compact:
-            self.flush_varint(long)
+            self.flush_varint(long_encoder)
         else:
             self.pending.append((shape.length.letter, "n"))
             self.flush()
 
     def sized(self, shape: Sized, source: str) -> None:
         var = self.name("s")
-        made = f"{source}.encode()" if shape.is_text else f"memoryview({source})"
+        encoded = f"{source}.encode()" if shape.is_text else f"memoryview({source})"
         plus = " + 1" if shape.compact else ""
         if shape.nullable:
             self.put(f"{var} = {source}")
-            made = made.replace(source, var)
+            encoded = encoded.replace(source, var)
             self.put(f"if {var} is None: {var} = b''; n = {0 if shape.compact else -1}")
-            self.put(f"else: {var} = {made}; n = len({var}){plus}")
+            self.put(f"else: {var} = {encoded}; n = len({var}){plus}")
         else:
-            self.put(f"{var} = {made}; n = len({var}){plus}")
+            self.put(f"{var} = {encoded}; n = len({var}){plus}")
         self.length(shape, "LS" if shape.is_text else "LV")
         self.put(f"w({var})")
 
@@ -161,7 +160,7 @@ class BuilderWriter(SourceWriter):
         self.depth -= 1
 
     def numbers(self, shape: List, letter: str, var: str) -> None:
-        """The elements of an array of numbers, whose count is in n; in front, if no run is pending, the count."""
+        """Emit an array of numbers whose count is in `n`. If nothing is pending, one call packs the count too."""
         length, head = "", ""
         if self.pending:
             self.length(shape, "LV")
@@ -177,7 +176,7 @@ class BuilderWriter(SourceWriter):
         self.depth -= 1
 
     def tags(self, section: list[Tagged], var: str) -> None:
-        """The section at the end of a struct: in the common case one zero byte in the last run."""
+        """Emit a struct's tagged fields. Usually there are none, and a zero byte is packed with the pending numbers."""
         unknown = f"{var}.{schema.UNKNOWN_TAGS}"
         differs = [(field, self.differs(field, f"{var}.{field.name}")) for field in section]
         self.put(f"if {' or '.join([unknown, *(text for _, text in differs)])}:")
@@ -203,7 +202,7 @@ class BuilderWriter(SourceWriter):
         self.pending = []
 
     def differs(self, field: Tagged, source: str) -> str:
-        """An expression: the value is not the default."""
+        """Return an expression that is true if the value is not the default."""
         if field.default is None:
             return f"{source} is not None"
         if field.default == ():

@@ -1,4 +1,4 @@
-"""All declarations, for tools and tests. A broker imports what it serves, each module for itself."""
+"""All message declarations, for tools and tests. The broker imports only the modules that it needs."""
 
 from __future__ import annotations
 
@@ -13,28 +13,27 @@ PACKAGES = ("wire.messages", "wire.stored")
 
 @cache
 def by_name() -> dict[str, Message]:
-    """Every message under its name, in the order of names. Not to be changed."""
-    found: dict[str, Message] = {}
+    """Return all messages, sorted by name. The caller must not modify the result."""
+    messages: dict[str, Message] = {}
     for package in PACKAGES:
         for module in iter_modules(import_module(package).__path__):
             for value in vars(import_module(f"{package}.{module.name}")).values():
                 if isinstance(value, Message):
-                    found[value.name] = value
-    return {name: found[name] for name in sorted(found)}
+                    messages[value.name] = value
+    return {name: messages[name] for name in sorted(messages)}
 
 
 def all_messages() -> list[Message]:
-    """Every message, in the order of names."""
     return list(by_name().values())
 
 
 @cache
 def apis() -> dict[int, tuple[Message, Message]]:
-    """(request, response) by API key, in order. Where an API was renamed (key 74), the declaration with more versions."""
-    found: dict[tuple[int | None, str], Message] = {}
+    """Return (request, response) by API key, sorted. For a renamed API (key 74), use the one with later versions."""
+    messages: dict[tuple[int | None, str], Message] = {}
     for message in all_messages():
-        known = found.get((message.key, message.kind))
+        known = messages.get((message.key, message.kind))
         if known is None or known.versions.last < message.versions.last:
-            found[message.key, message.kind] = message
-    keys = sorted(key for key, kind in found if kind == "request" and key is not None)
-    return {key: (found[key, "request"], found[key, "response"]) for key in keys}
+            messages[message.key, message.kind] = message
+    keys = sorted(key for key, kind in messages if kind == "request" and key is not None)
+    return {key: (messages[key, "request"], messages[key, "response"]) for key in keys}

@@ -1,8 +1,7 @@
-"""Debug switch: with PYKBROKER_WIRE_CHECK=1 every message is read and written by both paths, and the two must agree.
+"""A debugging mode: with PYKBROKER_WIRE_CHECK=1, every result of generated code is compared with `wire.reference`.
 
-Some hundred times slower; for hunting a bug in generated code in a live broker. `wire.codegen` asks for the switch once per
-message version, so that it costs nothing when it is off. The broker turns a Disagreement into one line
-of its log and the end of the connection (`pykbroker.api.dispatch`).
+This is several hundred times slower. `wire.codegen` reads the variable once per message version, so the mode costs
+nothing when it is off. On a mismatch, the broker logs one line and closes the connection.
 """
 
 from __future__ import annotations
@@ -17,21 +16,21 @@ if TYPE_CHECKING:
     from wire.schema import Buffer, Builder, Message, Parser
 
 
-SHOWN_BYTES = 200
+MAX_SHOWN_BYTES = 200
 
 
 class Disagreement(AssertionError):
-    """Generated code and construct did not do the same: a bug in this package. where: message, version and field."""
+    """Generated code and the reference differ, which is a bug here. `where` names the message, version and field."""
 
     def __init__(self, where: str, generated: Any, expected: Any, given: Any) -> None:
         super().__init__(
-            f"{where}: generated code gives {_shown(generated)}, construct {_shown(expected)}; from {_shown(given)}"
+            f"{where}: generated code returned {_summarize(generated)}, construct returned {_summarize(expected)};"
+            f" input: {_summarize(given)}"
         )
         self.where = where
 
 
 def checked_parser(message: Message, version: int, parse: Parser) -> Parser:
-    """A parser that raises Disagreement where the reference would do something else."""
 
     def checked(buf: Buffer, pos: int = 0, end: int | None = None) -> tuple[Any, int]:
         end = len(buf) if end is None else end
@@ -46,7 +45,6 @@ def checked_parser(message: Message, version: int, parse: Parser) -> Parser:
 
 
 def checked_builder(message: Message, version: int, build: Builder) -> Builder:
-    """A builder that raises Disagreement where the reference would write something else."""
 
     def checked(obj: Any) -> list[Any]:
         expected = _outcome(lambda: b"".join(reference_build(message, version, obj)))
@@ -75,28 +73,28 @@ def _compare(message: Message, version: int, given: Any, result: Any, expected: 
         if isinstance(result, tuple) and isinstance(expected, tuple):
             if result[1] == expected[1]:
                 raise Disagreement(*first_difference(path, result[0], expected[0]), given)
-            result, expected = (f"an end at byte {outcome[1]}" for outcome in (result, expected))
+            result, expected = (f"end position {outcome[1]}" for outcome in (result, expected))
         raise Disagreement(path, result, expected, given)
 
 
 def first_difference(path: str, one: Any, other: Any) -> tuple[str, Any, Any]:
-    """(path, value here, value there) of the first field that differs between two objects of a message."""
+    """Return the path and both values of the first field that differs."""
     if isinstance(one, WireStruct) and isinstance(other, WireStruct) and one._group is other._group:
         for name in one._group.slots:
-            mine, yours = getattr(one, name), getattr(other, name)
-            if not _same(mine, yours):
-                return first_difference(f"{path}.{name}", mine, yours)
+            left, right = getattr(one, name), getattr(other, name)
+            if not _same(left, right):
+                return first_difference(f"{path}.{name}", left, right)
     if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
-        for index, (mine, yours) in enumerate(zip(one, other, strict=True)):
-            if mine != yours:
-                return first_difference(f"{path}[{index}]", mine, yours)
+        for index, (left, right) in enumerate(zip(one, other, strict=True)):
+            if left != right:
+                return first_difference(f"{path}[{index}]", left, right)
     return path, one, other
 
 
-def _shown(value: Any) -> str:
-    """On one line, and not longer than a log line may be."""
+def _summarize(value: Any) -> str:
+    """Format a value on one line, short enough for the log."""
     if isinstance(value, bytes | bytearray | memoryview):
-        more = "..." if len(value) > SHOWN_BYTES else ""
-        return f"{len(value)} bytes {bytes(value[:SHOWN_BYTES]).hex()}{more}"
+        more = "..." if len(value) > MAX_SHOWN_BYTES else ""
+        return f"{len(value)} bytes {bytes(value[:MAX_SHOWN_BYTES]).hex()}{more}"
     text = repr(value).replace("\n", " ")
-    return text if len(text) <= 2 * SHOWN_BYTES else f"{text[: 2 * SHOWN_BYTES]}..."
+    return text if len(text) <= 2 * MAX_SHOWN_BYTES else f"{text[: 2 * MAX_SHOWN_BYTES]}..."

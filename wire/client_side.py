@@ -1,9 +1,9 @@
-"""The client's side of a connection, without IO: requests in, bytes out; bytes in, answers out.
+"""The client side of a connection, without I/O.
 
-    stream.sendall(side.ask(MetadataRequest, 12, MetadataRequest(topics=None)))
-    while (answer := side.hear(stream.recv(65536), MetadataResponse, 12)) is None: ...
+    stream.sendall(protocol.encode_request(MetadataRequest, 12, MetadataRequest(topics=None)))
+    while (response := protocol.receive_response(stream.recv(65536), MetadataResponse, 12)) is None: ...
 
-Answers come in the order of the requests; one with acks=0 gets none. After an error the connection is of no use.
+Responses arrive in request order; a Produce request with acks=0 gets none. After an error, the connection is unusable.
 """
 
 from __future__ import annotations
@@ -25,25 +25,22 @@ LAST_ID = 0x7FFF_FFFF
 
 
 class ClientSide:
-    """client_id: by which the broker's log and quotas know it. largest: of all answers, in bytes.
-
-    asked: the number of the last request.
-    """
+    """Encodes requests, decodes responses and checks their correlation IDs."""
 
     def __init__(self, client_id: str, largest: int) -> None:
-        self._client_id, self._largest = client_id, largest
+        self._client_id, self._max_response_bytes = client_id, largest
         self.asked = self._answered = 0
-        self._pieces: list[bytes | bytearray] = []  # of an answer: megabytes are put together once
-        self._missing = 0  # bytes, as far as is known
+        self._pieces: list[bytes | bytearray] = []  # Joined once, when the response is complete.
+        self._missing = 0  # The number of bytes known to be missing.
 
     def ask(self, kind: type[Request], version: int, request: Request) -> bytes:
-        """What to send. Raises: WireError."""
+        """Return the frame to send."""
         self.asked = self.asked + 1 & LAST_ID
-        head = build_request_header(kind.key or 0, version, self.asked, self._client_id)
-        return frame([head, *kind.build(version, request)])
+        header = build_request_header(kind.key or 0, version, self.asked, self._client_id)
+        return frame([header, *kind.build(version, request)])
 
     def hear(self, data: bytes | bytearray, kind: type[Response], version: int) -> Response | None:
-        """The next answer, once all of it has come. Raises: FrameError, WireError."""
+        """Buffer `data`, and return the next response if it is complete. Raises WireError for a malformed one."""
         self._pieces.append(data)
         self._missing -= len(data)
         if self._missing > 0:
@@ -51,7 +48,7 @@ class ClientSide:
         data = b"".join(self._pieces)
         end = LENGTH_BYTES
         if len(data) >= LENGTH_BYTES:
-            end += check_length(data[:LENGTH_BYTES], self._largest)
+            end += check_length(data[:LENGTH_BYTES], self._max_response_bytes)
         self._missing = end - len(data)
         if self._missing > 0:
             self._pieces = [data]
@@ -60,9 +57,9 @@ class ClientSide:
         return self.read(data, LENGTH_BYTES, end, kind, version)
 
     def read(self, data: Buffer, start: int, end: int, kind: type[Response], version: int) -> Response:
-        """An answer that stands there, behind its length. Raises: WireError."""
-        number, start = parse_response_header(kind.key or 0, version, data, start)
-        if not 0 < (number - self._answered & LAST_ID) <= (self.asked - self._answered & LAST_ID):
-            raise WireError(f"answer {number} to request {self.asked}")
-        self._answered = number
+        """Decode the response in `data[start:end]`, which excludes the length prefix."""
+        correlation_id, start = parse_response_header(kind.key or 0, version, data, start)
+        if not 0 < (correlation_id - self._answered & LAST_ID) <= (self.asked - self._answered & LAST_ID):
+            raise WireError(f"unexpected correlation ID {correlation_id}; the last request had {self.asked}")
+        self._answered = correlation_id
         return kind.parser(version)(data, start, end)[0]

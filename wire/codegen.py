@@ -1,21 +1,21 @@
-"""Straight-line Python for one message version, made from its shape, in memory, at first use.
+"""Generate straight-line Python for one message version, in memory, on first use.
 
-Construct interprets a tree of objects for every value; this walks the same shape once and writes down what it would do, as
-one function without calls in it: some 15 times faster (docs/decisions/0001-wire-codegen.md). What makes the difference:
+Construct interprets a tree of objects for every value. This module traverses the same shape once and emits one flat
+function, which is about 15 times faster (docs/decisions/0001-wire-codegen.md):
 
-* A run of numbers, together with the length of the string or array that follows, is one `unpack_from` straight into
-  attributes. The last byte of such a run may be the first of a varint; more bytes are fetched only if it says so.
-* An array of structs of fixed size is one `iter_unpack`; in flexible versions too, if no element has tagged fields,
-  which one look at every n-th byte tells.
-* Nothing is checked twice. A slice behind the end is short and the position moves on, so one comparison at the end finds
-  every truncation; only counts are compared before a loop, as a peer's number must not buy memory or time.
-* Building collects pieces and joins them once; `records` stay pieces of their own. Very many pieces are joined some at a
-  time, so that other threads can go on in between.
+- Consecutive numbers, and the length prefix that follows them, are read into attributes by one `unpack_from`. If that
+  prefix is a varint, further bytes are read only when its first byte requires them.
+- An array of fixed-size structs is read by one `iter_unpack`. That also works in flexible versions if no element has
+  tagged fields, which one strided slice reveals.
+- A slice past the end is merely short, so one comparison of the final position detects any truncation. Only counts are
+  checked before their loop, so that a peer cannot waste memory or time with a large number.
+- The builder joins its pieces once, but leaves `records` as separate buffers. It joins very long lists in chunks, so
+  that other threads can run.
 
-The input is used as it is. For `bytes` the quick variant is generated; for bytearray and memoryview a second one, at
-its first use, that differs in how slices become str and bytes.
+The input is not copied. One parser is specialized for `bytes`; a second one, for bytearray and memoryview, is generated
+when first needed. After a failure, `wire.reference` repeats the operation to name the field.
 
-What fails here is read or written again by `wire.reference`, which knows the field's name.
+Kafka counterpart: MessageDataGenerator.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from wire.resolve import Struct
 if TYPE_CHECKING:
     from wire.schema import Builder, Message, Parser
 
-# What bad input, and what a bad object, can raise.
+# The exceptions that malformed input and invalid objects can cause.
 PARSE_FAILURES = (WireError, struct.error, IndexError, UnicodeDecodeError, OverflowError)
 BUILD_FAILURES = (WireError, struct.error, TypeError, AttributeError, ValueError, OverflowError)
 
 
-def is_checked() -> bool:
-    """Whether both paths run, and have to agree (check.py)."""
+def is_check_enabled() -> bool:
+    """Return whether generated code is compared with the reference (check.py)."""
     return os.environ.get("PYKBROKER_WIRE_CHECK") == "1"
 
 
 def make_parser(message: Message, version: int) -> Parser:
-    """parse(buf, pos=0, end=None) -> (obj, position behind it) for one version of a message."""
+    """Generate `parse(buf, pos=0, end=None)`, which returns the object and its end position."""
     tree = message.shape(version)
     general: Any = None
 
@@ -55,7 +55,7 @@ def make_parser(message: Message, version: int) -> Parser:
         return result
 
     parser: Parser = _generate_parser(message, version, tree, parse_other)
-    if is_checked():
+    if is_check_enabled():
         from wire.check import checked_parser
 
         return checked_parser(message, version, parser)
@@ -80,7 +80,7 @@ def _generate_parser(message: Message, version: int, tree: Struct, other: Any) -
     head.append("    begin = pos")
     tail = [
         f"        if pos <= end: return {var}, pos",
-        "        raise W('the message ends behind its frame')",
+        "        raise W('the message extends past the end of its frame')",
         "    except FAILURES as error:",
         "        raise failed(buf, begin, end, pos, error) from None",
     ]
@@ -88,7 +88,7 @@ def _generate_parser(message: Message, version: int, tree: Struct, other: Any) -
 
 
 def make_builder(message: Message, version: int) -> Builder:
-    """build(obj) -> list of buffers for one version of a message."""
+    """Generate `build(obj)`, which returns a list of buffers."""
     tree = message.shape(version)
     out = BuilderWriter()
 
@@ -113,7 +113,7 @@ def make_builder(message: Message, version: int) -> Builder:
     if not out.lines:
         out.put("pass")
     builder: Builder = out.compile("\n".join(head), tail, f"{message.name} v{version} build")
-    if is_checked():
+    if is_check_enabled():
         from wire.check import checked_builder
 
         return checked_builder(message, version, builder)

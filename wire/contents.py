@@ -1,4 +1,4 @@
-"""What stands somewhere in a message, however deep: its errors, or its records."""
+"""Find the error codes or records in a message, at any depth."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Any
 from wire.errors import ErrorCode
 from wire.schema import Array, Field, Group, Records
 
-NAMES = {int(code): code.name for code in ErrorCode if code}
+ERROR_NAMES = {int(code): code.name for code in ErrorCode if code}
 
 
 def errors_in(message: Any) -> list[str]:
-    """By their names, each as often as it is there."""
-    return [NAMES.get(code, f"error {code}") for code in values_in(message, is_error)]
+    """Return the name of each error in the message, including repetitions."""
+    return [ERROR_NAMES.get(code, f"error {code}") for code in values_in(message, is_error)]
 
 
 def records_in(message: Any) -> list[Any]:
-    """The records of each partition that has some."""
+    """Return the `records` fields that are not empty."""
     return values_in(message, is_records)
 
 
@@ -30,15 +30,15 @@ def is_records(field: Field) -> bool:
     return field.type is Records
 
 
-def values_in(message: Any, is_meant: Callable[[Field], bool]) -> list[Any]:
-    """Those that are not zero, null or empty."""
+def values_in(message: Any, matches: Callable[[Field], bool]) -> list[Any]:
+    """Return the values of the matching fields, except those that are zero, null or empty."""
     found: list[Any] = []
-    add_values(found, message, is_meant)
+    add_values(found, message, matches)
     return found
 
 
-def add_values(found: list[Any], struct: Any, is_meant: Callable[[Field], bool]) -> None:
-    for name, kind in ways(struct._group, is_meant):
+def add_values(found: list[Any], struct: Any, matches: Callable[[Field], bool]) -> None:
+    for name, kind in fields_to_visit(struct._group, matches):
         value = getattr(struct, name)
         if not value:
             continue
@@ -46,22 +46,22 @@ def add_values(found: list[Any], struct: Any, is_meant: Callable[[Field], bool])
             found.append(value)
         elif kind == "rows":
             for row in value:
-                add_values(found, row, is_meant)
+                add_values(found, row, matches)
         else:
-            add_values(found, value, is_meant)
+            add_values(found, value, matches)
 
 
 @cache
-def ways(group: Group, is_meant: Callable[[Field], bool]) -> tuple[tuple[str, str], ...]:
-    """The fields of a struct that are meant, or have such fields in them."""
+def fields_to_visit(group: Group, matches: Callable[[Field], bool]) -> tuple[tuple[str, str], ...]:
+    """Return the name and kind of each field that matches or contains a matching field."""
     found = []
     for field in group.fields:
         kind = field.type
-        if is_meant(field):
+        if matches(field):
             found.append((field.name, "value"))
         elif isinstance(kind, Array) and isinstance(kind.element, Group):
-            if ways(kind.element, is_meant):
+            if fields_to_visit(kind.element, matches):
                 found.append((field.name, "rows"))
-        elif isinstance(kind, Group) and ways(kind, is_meant):
+        elif isinstance(kind, Group) and fields_to_visit(kind, matches):
             found.append((field.name, "struct"))
     return tuple(found)

@@ -1,4 +1,4 @@
-"""Declarations as data, in the form of Kafka's own message definitions (JSON), so that the two can be compared."""
+"""Export declarations in the JSON format of Kafka's message definitions, so that the two can be compared."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ _KINDS = {"key": "coordinator-key", "value": "coordinator-value"}
 
 
 def schema(messages: list[Message]) -> dict[str, Any]:
-    """{"messages": [...]}: what `python -m wire schema --json` prints."""
+    """Return the document that `python -m wire schema --json` prints."""
     return {"messages": [describe(message) for message in messages]}
 
 
 def describe(message: Message) -> dict[str, Any]:
-    """One message. The version of a stored key is its record type, which stands in front of it."""
+    """Describe a message. The version of a stored key is its record type."""
     data: dict[str, Any] = {"name": message.name, "type": _KINDS.get(message.kind, message.kind)}
     if message.key is not None:
         data["apiKey"] = message.key
@@ -26,7 +26,6 @@ def describe(message: Message) -> dict[str, Any]:
 
 
 def describe_field(field: Field) -> dict[str, Any]:
-    """One field, with those of its struct."""
     data: dict[str, Any] = {
         "name": field.kafka_name,
         "type": field.type.name,

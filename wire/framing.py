@@ -1,9 +1,8 @@
-"""Frames: each request and each answer stands behind its length, an int32.
+"""Framing: each request and response is preceded by its length, an int32.
 
-Bytes go in as they come, whole frames come out, however the stream was cut. A length is judged before a byte of its frame
-is waited for: what is negative or above the limit ends the connection, and nothing is ever allocated for a number that a
-peer only announced; the buffer holds what really came. Peers that speak something else are recognised by that number,
-because it is their first four bytes.
+The length is validated before its frame is awaited. The buffer holds only bytes that have arrived, so announcing a
+large frame allocates nothing. Other protocols are recognized by their first four bytes. Kafka counterpart:
+NetworkReceive.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from wire.errors import FrameError
 LENGTH_BYTES = 4
 LENGTH = struct.Struct(">i")
 
-_FOREIGN = (
+_FOREIGN_PROTOCOLS = (
     (
         (b"GET ", b"POST", b"PUT ", b"HEAD", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"PRI "),
         "it is HTTP, not a Kafka request",
@@ -24,22 +23,22 @@ _FOREIGN = (
     ((b"SSH-",), "it is SSH, not a Kafka request"),
     (
         (b"\x16\x03\x00", b"\x16\x03\x01", b"\x16\x03\x02", b"\x16\x03\x03"),
-        "it is TLS, which is not spoken on this port: a client needs another one, or security.protocol=PLAINTEXT or"
-        " SASL_PLAINTEXT",
+        "it is TLS, but this listener is not encrypted; connect to an SSL listener, or set"
+        " security.protocol=PLAINTEXT or SASL_PLAINTEXT",
     ),
 )
 
 
 def foreign_protocol(first: bytes) -> str:
-    """What a stream is if it begins with these four bytes and is not Kafka's: "it is HTTP, not a Kafka request", or ""."""
-    for starts, what in _FOREIGN:
-        if bytes(first).startswith(starts):
-            return what
+    """Return a message such as "it is HTTP, not a Kafka request" for a stream's first four bytes, or ""."""
+    for prefixes, description in _FOREIGN_PROTOCOLS:
+        if bytes(first).startswith(prefixes):
+            return description
     return ""
 
 
 def check_length(first: bytes, limit: int, limit_name: str = "the limit") -> int:
-    """The length that four bytes announce. Raises: FrameError if it is negative or above the limit, saying why."""
+    """Decode a length prefix. Raises FrameError if it is negative or above the limit."""
     length = int.from_bytes(first, "big", signed=True)
     if 0 <= length <= limit:
         return length
@@ -49,59 +48,58 @@ def check_length(first: bytes, limit: int, limit_name: str = "the limit") -> int
 
 
 class FrameReader:
-    """Cuts a stream into frames.
+    """Splits a byte stream into frames of at most `limit` bytes.
 
         reader.feed(data)
         for frame in reader: ...
 
-    limit: the largest frame in bytes. After a FrameError the stream is lost: every further iteration raises it again.
+    After a FrameError, every further iteration raises it again.
     """
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
-        self._data: bytes | bytearray = b""  # bytes as long as nothing is put together
-        self._at = 0  # where the next frame's length stands
+        self._data: bytes | bytearray = b""  # Becomes a bytearray only when chunks must be joined.
+        self._pos = 0  # The position of the next length prefix.
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Take in what came."""
-        if self._at == len(self._data):
-            self._data, self._at = bytes(data), 0
+        if self._pos == len(self._data):
+            self._data, self._pos = bytes(data), 0
             return
         if isinstance(self._data, bytes):
-            self._data, self._at = bytearray(memoryview(self._data)[self._at :]), 0
-        elif self._at:
-            del self._data[: self._at]
-            self._at = 0
+            self._data, self._pos = bytearray(memoryview(self._data)[self._pos :]), 0
+        elif self._pos:
+            del self._data[: self._pos]
+            self._pos = 0
         self._data += data
 
     def cut(self, data: bytes) -> Iterable[bytes]:
-        """Take in what came, and the frames that are complete now. Most often that is one, and nothing else came."""
+        """Feed `data` and return the complete frames, with a fast path for exactly one frame."""
         size = len(data) - LENGTH_BYTES
-        if self._at == len(self._data) and 0 <= size <= self.limit and LENGTH.unpack_from(data)[0] == size:
+        if self._pos == len(self._data) and 0 <= size <= self.limit and LENGTH.unpack_from(data)[0] == size:
             return (data[LENGTH_BYTES:],)
         self.feed(data)
         return self
 
     def __iter__(self) -> Iterator[bytes]:
-        """The frames that are complete, without their lengths. Raises: FrameError."""
-        while len(self._data) - self._at >= LENGTH_BYTES:
-            body = self._at + LENGTH_BYTES
-            (length,) = LENGTH.unpack_from(self._data, self._at)
+        """Yield the complete frames, without their length prefixes."""
+        while len(self._data) - self._pos >= LENGTH_BYTES:
+            body = self._pos + LENGTH_BYTES
+            (length,) = LENGTH.unpack_from(self._data, self._pos)
             if not 0 <= length <= self.limit:
-                check_length(bytes(self._data[self._at : body]), self.limit)
+                check_length(bytes(self._data[self._pos : body]), self.limit)
             end = body + length
             if end > len(self._data):
                 return
-            self._at = end
+            self._pos = end
             yield bytes(self._data[body:end])
 
     @property
     def pending(self) -> int:
-        """Bytes of a frame that is not complete."""
-        return len(self._data) - self._at
+        """The number of buffered bytes that have not been yielded."""
+        return len(self._data) - self._pos
 
 
 def frame(buffers: list[bytes]) -> bytes:
-    """One frame of these pieces."""
+    """Join the buffers and prepend their length."""
     body = b"".join(buffers)
     return len(body).to_bytes(LENGTH_BYTES, "big") + body

@@ -1,15 +1,14 @@
-"""Request and response headers: what stands in front of every body, and which version of it.
+"""Request and response headers, and the header version of each API version.
 
-A request header is int16 key, int16 version, int32 correlation id (v0); then the client id as a nullable classic string
-(v1); then tagged fields (v2, which keeps the classic string, so that a broker can read it before it knows the version). A
-response header is the correlation id (v0), then tagged fields (v1). Flexible versions of an API have the newer headers, but:
+Request header v0 has the API key, API version and correlation ID. v1 adds the client ID, and v2 adds tagged fields. The
+client ID is never compact, so a broker can read it without knowing the API version. Response header v0 has the
+correlation ID, and v1 adds tagged fields. Flexible API versions use the newest headers. Special cases:
 
-* ControlledShutdown v0 has request header v0.
-* The answer to ApiVersions has header v0 always (KIP-511): who asks may not know what the broker can.
-* ApiVersions above our range is a flexible request all the same, so its header can be read and answered.
+- ControlledShutdown v0 uses request header v0.
+- ApiVersions always uses response header v0, because the client does not yet know what the broker supports (KIP-511).
+- An ApiVersions request newer than any known version is treated as flexible, so that the broker can respond.
 
-The code is written by hand, since it runs for every request; `wire/messages/headers.py` declares the same, and tests
-compare the two.
+This code is hand-written for speed. Tests compare it with the declarations in `wire.messages.headers`.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 CONTROLLED_SHUTDOWN = 7
 API_VERSIONS = 18
 
-# API key -> first flexible version; 999: none so far. A test holds it against the declarations.
+# The first flexible version of each API key. A test compares this table with the declarations.
 NEVER = 999
 FIRST_FLEXIBLE = {
     0: 9,
@@ -131,7 +130,7 @@ _CORRELATION_ID = struct.Struct(">i")
 
 
 class RequestHeader(NamedTuple):
-    """What a request says about itself. client_id: None if it was null or (header v0) missing."""
+    """A parsed request header. `client_id` is None if it is null, and in header v0."""
 
     key: int
     version: int
@@ -140,7 +139,7 @@ class RequestHeader(NamedTuple):
 
 
 def request_header_version(key: int, version: int) -> int:
-    """0, 1 or 2. Raises: WireError for an unknown key."""
+    """Return 0, 1 or 2. Raises WireError for an unknown API key."""
     first = FIRST_FLEXIBLE.get(key)
     if first is None:
         raise WireError(f"unknown API key {key} (version {version})", "request header")
@@ -150,12 +149,12 @@ def request_header_version(key: int, version: int) -> int:
 
 
 def response_header_version(key: int, version: int) -> int:
-    """0 or 1. Raises: WireError for an unknown key."""
+    """Return 0 or 1. Raises WireError for an unknown API key."""
     return 1 if request_header_version(key, version) == 2 and key != API_VERSIONS else 0
 
 
 def parse_request_header(buf: Buffer) -> tuple[RequestHeader, int]:
-    """(header, position of the body). Raises: WireError if it is cut off, malformed, or of an unknown key."""
+    """Return the header and the position of the body. Raises WireError for a malformed header or unknown API key."""
     pos = 0
     try:
         key, version, correlation_id = _FIXED.unpack_from(buf)
@@ -173,12 +172,12 @@ def parse_request_header(buf: Buffer) -> tuple[RequestHeader, int]:
     except (struct.error, IndexError, UnicodeDecodeError) as error:
         raise WireError(f"malformed: {error}", "request header", pos) from None
     if pos > len(buf):
-        raise WireError("cut off", "request header", len(buf))
+        raise WireError("truncated", "request header", len(buf))
     return RequestHeader(key, version, correlation_id, client_id), pos
 
 
 def build_request_header(key: int, version: int, correlation_id: int, client_id: str | None = None) -> bytes:
-    """The header of a request. Raises: WireError for an unknown key or a client id above 32,767 bytes."""
+    """Encode a request header. Raises WireError for an unknown API key or a client ID above 32,767 bytes."""
     header_version = request_header_version(key, version)
     try:
         if header_version == 0:
@@ -192,23 +191,22 @@ def build_request_header(key: int, version: int, correlation_id: int, client_id:
 
 
 def parse_response_header(key: int, version: int, buf: Buffer, pos: int = 0) -> tuple[int, int]:
-    """(correlation id, position of the body) of an answer to a request of that key and version. Raises: WireError."""
+    """Return the correlation ID and the position of the body."""
     try:
         correlation_id: int = _CORRELATION_ID.unpack_from(buf, pos)[0]
     except struct.error:
-        raise WireError("cut off", "response header", len(buf)) from None
+        raise WireError("truncated", "response header", len(buf)) from None
     pos += 4
     return correlation_id, skip_tagged_fields(buf, pos) if response_header_version(key, version) else pos
 
 
 def build_response_header(key: int, version: int, correlation_id: int) -> bytes:
-    """The header of the answer to a request of that key and version."""
     header = _CORRELATION_ID.pack(correlation_id)
     return header + b"\0" if response_header_version(key, version) else header
 
 
 def skip_tagged_fields(buf: Buffer, pos: int, end: int | None = None) -> int:
-    """The position behind a section of tagged fields, none of which is known. Raises: WireError."""
+    """Return the position after a section of tagged fields."""
     end = len(buf) if end is None else end
     try:
         if buf[pos] == 0:
@@ -217,4 +215,4 @@ def skip_tagged_fields(buf: Buffer, pos: int, end: int | None = None) -> int:
 
         return unknown_fields(buf, pos + 1, end, buf[pos])[1]
     except IndexError:
-        raise WireError("cut off", "tagged fields", end) from None
+        raise WireError("truncated", "tagged fields", end) from None

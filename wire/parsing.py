@@ -1,4 +1,4 @@
-"""Writes the source of parse(buf, pos, end); see `wire.codegen`."""
+"""The generator of the source of `parse(buf, pos, end)`. See `wire.codegen`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,15 @@ from wire.sourcecode import NULL, SHORT_ARRAY, SourceWriter, struct_of
 
 @cache
 def short_unpackers(letter: str) -> tuple[Any, ...]:
-    """unpack_from of short arrays of a number type, by count."""
+    """Return `unpack_from` functions for short arrays, indexed by count."""
     return tuple(struct_of(f"{count}{letter}").unpack_from for count in range(SHORT_ARRAY))
 
 
 class ParserWriter(SourceWriter):
-    """Writes parse(buf, pos, end)."""
-
     def __init__(self, quick: bool) -> None:
         super().__init__()
-        self.quick = quick  # buf is bytes
-        self.pending: list[tuple[str, str]] = []  # (format letter, where the value goes)
+        self.quick = quick  # Whether `buf` is known to be `bytes`.
+        self.pending: list[tuple[str, str]] = []  # Numbers to unpack with one call: (format letter, target).
         self.names.update(LV=long_varint, LS=long_string, unknown=unknown_fields, tag=next_tag, varint=varint)
         self.names.update(new=object.__new__, unpack_from=struct.unpack_from)
 
@@ -35,7 +33,7 @@ class ParserWriter(SourceWriter):
         return piece if self.quick else f"bytes({piece})"
 
     def read(self) -> int:
-        """Read the pending run; the caller moves the position by the returned size."""
+        """Emit the read of the pending numbers, and return their size. The caller advances `pos`."""
         fmt = "".join(letter for letter, _ in self.pending)
         targets = ", ".join(target for _, target in self.pending)
         self.pending.clear()
@@ -47,12 +45,12 @@ class ParserWriter(SourceWriter):
         return compiled.size
 
     def flush(self) -> None:
-        """Read the pending run, if any, and move behind it."""
+        """Emit the read of the pending numbers, and advance `pos`."""
         if self.pending:
             self.put(f"pos += {self.read()}")
 
     def new_object(self, tree: Struct, target: str = "") -> str:
-        """A fresh object, with defaults where this version has no value."""
+        """Emit the creation of an object, with defaults for absent and tagged fields. Return its variable."""
         var = self.name("o")
         cls = self.constant(tree.group.cls, "C")
         self.put(f"{var} = {target}new({cls})")
@@ -65,14 +63,13 @@ class ParserWriter(SourceWriter):
         return var
 
     def struct(self, tree: Struct, var: str) -> None:
-        """All fields into the object; a run may stay pending."""
+        """Emit the reads of all fields. Trailing numbers may stay pending."""
         for name, shape in tree.fields:
             self.value(shape, f"{var}.{name}")
         if tree.tagged is not None:
             self.tags(tree.tagged, var)
 
     def value(self, shape: Any, target: str) -> None:
-        """One value into an attribute."""
         if isinstance(shape, Number):
             self.pending.append((shape.letter, target))
         elif isinstance(shape, Struct):
@@ -85,26 +82,27 @@ class ParserWriter(SourceWriter):
             self.sized(shape, target)
 
     def read_length(self, shape: Sized | List) -> int:
-        """The length in front, with the pending run, into n, as written (compact: + 1); the size of the run."""
+        """Like `read`, but also read the raw length prefix into `n`. A compact prefix is the length + 1."""
         self.pending.append(("B" if shape.compact else shape.length.letter, "n"))
         return self.read()
 
     def sized(self, shape: Sized, target: str) -> None:
-        """A string or bytes. Short and there is the quick case."""
+        """Emit the read of a string or bytes, with a fast path for short non-null values."""
         size = self.read_length(shape)
         if shape.is_text:
-            made, long = self.text("buf[start:pos]"), "LS"
+            result, long_decoder = self.text("buf[start:pos]"), "LS"
         else:
-            made, long = self.data("buf[start:pos]"), "LV"
+            result, long_decoder = self.data("buf[start:pos]"), "LV"
             if shape.type is schema.Records:
-                made = "memoryview(buf)[start:pos]"
+                result = "memoryview(buf)[start:pos]"
         if shape.compact:
-            self.put(f"if 0 < n < 128: start = pos + {size}; pos += n + {size - 1}; {target} = {made}")
+            self.put(f"if 0 < n < 128: start = pos + {size}; pos += n + {size - 1}; {target} = {result}")
             null = "None" if shape.nullable else f"fail({NULL!r})"
-            self.put(f"elif n: n, start = {long}(buf, pos + {size}, n); pos = start + (n and n - 1)")
-            self.lines[-1] += f"; {target} = {made} if n else {null}"  # 0 may be written in several bytes
+            self.put(f"elif n: n, start = {long_decoder}(buf, pos + {size}, n); pos = start + (n and n - 1)")
+            # A zero may be encoded in several bytes.
+            self.lines[-1] += f"; {target} = {result} if n else {null}"
         else:
-            self.put(f"if n >= 0: start = pos + {size}; pos = start + n; {target} = {made}")
+            self.put(f"if n >= 0: start = pos + {size}; pos = start + n; {target} = {result}")
         self.put(f"else: pos += {size}; {target} = None" if shape.nullable else f"else: raise W({NULL!r})")
 
     def nullable_struct(self, shape: Nullable, target: str) -> None:
@@ -123,14 +121,14 @@ class ParserWriter(SourceWriter):
         self.put(f"else: {target} = None")
 
     def array(self, shape: List, target: str) -> None:
-        """A count, judged before anything is made, and its elements."""
+        """Emit the read of an array. The count is checked before anything is allocated."""
         count = self.name("n")
         self.put(f"pos += {self.read_length(shape)}")
         if shape.compact:
             self.put("if n > 127: n, pos = LV(buf, pos, n)")
         self.put(f"{count} = n{' - 1' if shape.compact else ''}")
         self.put(
-            f"if {count} * {smallest(shape.element)} > end - pos: raise W('more elements announced than can follow')"
+            f"if {count} * {smallest(shape.element)} > end - pos: raise W('the array count exceeds the remaining bytes')"
         )
         if not shape.nullable:
             self.put(f"if {count} < 0: raise W({NULL!r})")
@@ -143,7 +141,6 @@ class ParserWriter(SourceWriter):
         self.depth -= 1
 
     def elements(self, shape: Any, target: str, count: str) -> None:
-        """`count` elements, which are known to be possible, as a list."""
         if shape == UUID:
             piece = self.data("buf[start:start + 16]")
             self.put(
@@ -157,50 +154,49 @@ class ParserWriter(SourceWriter):
             self.put(f"else: {target} = list(unpack_from(f'>{{{count}}}{letter}', buf, pos))")
             self.put(f"pos += {count} * {shape.size}")
             return
-        made = self.name("l")
-        self.put(f"{target} = {made} = []")
+        result = self.name("l")
+        self.put(f"{target} = {result} = []")
         if isinstance(shape, Struct):
-            self.structs(shape, made, count)
+            self.structs(shape, result, count)
             return
         self.put(f"while {count}:")
         self.depth += 1
         self.put(f"{count} -= 1")
         self.value(shape, "item")
-        self.put(f"{made}.append(item)")
+        self.put(f"{result}.append(item)")
         self.depth -= 1
 
-    def structs(self, shape: Struct, made: str, count: str) -> None:
-        """Structs into the list `made`."""
+    def structs(self, shape: Struct, result: str, count: str) -> None:
         fixed = fixed_format(shape)
         if fixed is None:
-            self.struct_loop(shape, made, count)
+            self.struct_loop(shape, result, count)
             return
         fmt, names, tagged = fixed
         compiled = struct_of(fmt + ("x" if tagged else ""))
         self.put(f"stop = pos + {count} * {compiled.size}")
-        if tagged:  # all tag sections empty?
+        if tagged:  # The fast path applies only if no element has tagged fields.
             self.put(f"if {count} > 1 and not any(buf[pos + {compiled.size - 1}:stop:{compiled.size}]):")
             self.depth += 1
         self.put(f"for item in {self.constant(compiled.iter_unpack, 'I')}(buf[pos:stop]):")
         self.depth += 1
         var = self.new_object(shape)
         self.put(f"{', '.join(f'{var}.{name}' for name in names)}, = item")
-        self.put(f"{made}.append({var})")
+        self.put(f"{result}.append({var})")
         self.depth -= 1
         self.put("pos = stop")
         if tagged:
             self.depth -= 1
             self.put("else:")
             self.depth += 1
-            self.struct_loop(shape, made, count)
+            self.struct_loop(shape, result, count)
             self.depth -= 1
 
-    def struct_loop(self, shape: Struct, made: str, count: str) -> None:
+    def struct_loop(self, shape: Struct, result: str, count: str) -> None:
         self.put(f"while {count}:")
         self.depth += 1
         self.put(f"{count} -= 1")
         var = self.new_object(shape)
-        self.put(f"{made}.append({var})")
+        self.put(f"{result}.append({var})")
         self.struct(shape, var)
         self.flush()
         self.depth -= 1
@@ -224,7 +220,7 @@ class ParserWriter(SourceWriter):
             self.depth += 1
             self.value(field.shape, f"{var}.{field.name}")
             self.flush()
-            self.put(f"if pos != {stop}: raise W('a tagged field does not fill its size')")
+            self.put(f"if pos != {stop}: raise W('a tagged field does not match its declared size')")
             self.depth -= 1
         self.put("else:")
         kept = f"{var}.{schema.UNKNOWN_TAGS}"
@@ -234,7 +230,7 @@ class ParserWriter(SourceWriter):
 
 
 def fixed_format(tree: Struct) -> tuple[str, list[str], bool] | None:
-    """(format, names of the fields, whether a tag section follows) of a struct that is fixed values alone; else None."""
+    """Return (format, field names, whether tagged fields follow), or None unless all fields have a fixed size."""
     shapes = [shape for _, shape in tree.fields]
     if not shapes or not all(isinstance(shape, Number) for shape in shapes):
         return None

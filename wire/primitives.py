@@ -1,15 +1,12 @@
-"""Kafka's data types as construct types: the reference that generated code is held to. `struct_of` makes one of a shape.
+"""Kafka's data types as construct types, for the reference codec.
 
-Two families (KIP-482). Classic versions prefix a string with an int16 length, bytes and arrays with an int32, and write -1
-for null. Flexible ("compact") versions prefix all of them with an unsigned varint of length + 1, and write 0 for null; every
-struct ends with a section of tagged fields. A nullable struct has an int8 in front, below 0 for null; as a tagged field,
-an unsigned varint, 0 for null.
+Classic versions prefix a string with an int16 length, and bytes and arrays with an int32; -1 means null. Flexible
+versions (KIP-482) use the compact encoding, an unsigned varint of length + 1, where 0 means null, and end every struct
+with tagged fields.
 
-As in Kafka any negative length is a null, and a string holds at most 32,767 bytes. Beyond Kafka, which does not look, a
-tag section must be in ascending order of tags and each field must fill exactly the size stated for it (KIP-482 says so).
-No length, count or size goes beyond what the input still holds: it is compared before anything is read or made.
-
-Values are those of the whole package: str, int, float, bool, bytes, lists, None; a uuid is 16 bytes.
+As in Kafka, any negative length means null, and a string has at most 32,767 bytes. Unlike Kafka, this code enforces
+KIP-482's rules that tags ascend and that each field matches its declared size. Every length and count is checked
+against the remaining input before anything is read or allocated.
 """
 
 from __future__ import annotations
@@ -26,16 +23,15 @@ from wire.errors import WireError
 from wire.runtime import MAX_INT32, MAX_STRING_BYTES, check_tag, tag_section, uvarint
 from wire.schema import Group
 
-TAGS = "tagged fields"  # the name of the section within a Struct; no field is called so
+TAGS = "tagged fields"  # The section's name within a Struct. It cannot collide with a field name.
 
 
 def remaining(stream: io.BytesIO) -> int:
-    """Bytes that are still to be read."""
     return stream.getbuffer().nbytes - stream.tell()
 
 
 class UnsignedVarint(Construct):  # type: ignore[misc]
-    """7 bits a byte, low bits first, at most 5 bytes. Only lengths, counts, tags and sizes use it: 0 to 2**31 - 1."""
+    """A length, count, tag or size from 0 to 2**31 - 1, in at most 5 bytes of 7 bits each, low bits first."""
 
     def _parse(self, stream: Any, context: Any, path: str) -> int:
         value = 0
@@ -44,9 +40,9 @@ class UnsignedVarint(Construct):  # type: ignore[misc]
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 if value > MAX_INT32:
-                    raise WireError(f"the varint {value} is above the largest int32", path)
+                    raise WireError(f"varint {value} exceeds the int32 range", path)
                 return value
-        raise WireError("a varint goes on after its fifth byte", path)
+        raise WireError("varint is longer than 5 bytes", path)
 
     def _build(self, obj: int, stream: Any, context: Any, path: str) -> int:
         stream.write(uvarint(obj))
@@ -54,7 +50,7 @@ class UnsignedVarint(Construct):  # type: ignore[misc]
 
 
 def number(fmt: str) -> Any:
-    """A big-endian number, by its letter in `struct`."""
+    """Return the big-endian number type for a `struct` format letter."""
     return FormatField(">", fmt)
 
 
@@ -64,7 +60,7 @@ UVarint = UnsignedVarint()
 
 
 class Uuid(Construct):  # type: ignore[misc]
-    """16 bytes, as they are."""
+    """A UUID, represented as 16 bytes."""
 
     def _parse(self, stream: Any, context: Any, path: str) -> bytes:
         data: bytes = stream_read(stream, 16, path)
@@ -72,16 +68,13 @@ class Uuid(Construct):  # type: ignore[misc]
 
     def _build(self, obj: Any, stream: Any, context: Any, path: str) -> Any:
         if not isinstance(obj, bytes | bytearray) or len(obj) != 16:
-            raise WireError(f"a uuid is 16 bytes, not {obj!r:.60}", path)
+            raise WireError(f"a UUID must be 16 bytes, got {obj!r:.60}", path)
         stream.write(obj)
         return obj
 
 
 class Sized(Construct):  # type: ignore[misc]
-    """What has a length or count in front.
-
-    compact: unsigned varint of n + 1, else a classic int. nullable: whether None may stand here.
-    """
+    """The base of all types with a length or count prefix."""
 
     classic_length = Int32
 
@@ -97,12 +90,11 @@ class Sized(Construct):  # type: ignore[misc]
             length = self.classic_length._parsereport(stream, context, path)
         if length < 0:
             if not self.nullable:
-                raise WireError("null, but it is not nullable", path)
+                raise WireError("null in a non-nullable field", path)
             return None
         return length
 
-    def _take(self, length: int, stream: Any, path: str) -> bytes:
-        """The bytes behind the length."""
+    def _read_bytes(self, length: int, stream: Any, path: str) -> bytes:
         if length > remaining(stream):
             raise WireError(f"a length of {length}; bytes left: {remaining(stream)}", path)
         data: bytes = stream_read(stream, length, path)
@@ -110,7 +102,7 @@ class Sized(Construct):  # type: ignore[misc]
 
     def _write_length(self, length: int | None, stream: Any, context: Any, path: str) -> None:
         if length is None and not self.nullable:
-            raise WireError("None, but it is not nullable", path)
+            raise WireError("None in a non-nullable field", path)
         if self.compact:
             UVarint._build(0 if length is None else length + 1, stream, context, path)
         else:
@@ -118,49 +110,45 @@ class Sized(Construct):  # type: ignore[misc]
 
 
 class String(Sized):
-    """UTF-8."""
-
     classic_length = Int16
-    most_bytes = MAX_STRING_BYTES
+    max_bytes = MAX_STRING_BYTES
 
     def _parse(self, stream: Any, context: Any, path: str) -> str | None:
         length = self._read_length(stream, context, path)
         if length is None:
             return None
-        if length > self.most_bytes:
-            raise WireError(f"a string of {length} bytes", path)
-        data = self._take(length, stream, path)
+        if length > self.max_bytes:
+            raise WireError(f"a string of {length} bytes exceeds the limit of {self.max_bytes}", path)
+        data = self._read_bytes(length, stream, path)
         try:
             return data.decode()
         except UnicodeDecodeError as error:
-            raise WireError(f"not UTF-8: {error.reason} at its byte {error.start}", path) from error
+            raise WireError(f"not UTF-8: {error.reason} at byte {error.start} of the string", path) from error
 
     def _build(self, obj: Any, stream: Any, context: Any, path: str) -> Any:
         if obj is not None and not isinstance(obj, str):
-            raise WireError(f"{type(obj).__name__} where a str belongs", path)
+            raise WireError(f"expected str, got {type(obj).__name__}", path)
         data = None if obj is None else obj.encode()
-        if data is not None and len(data) > self.most_bytes:
-            raise WireError(f"a string of {len(data)} bytes", path)
+        if data is not None and len(data) > self.max_bytes:
+            raise WireError(f"a string of {len(data)} bytes exceeds the limit of {self.max_bytes}", path)
         self._write_length(None if data is None else len(data), stream, context, path)
         stream.write(data or b"")
         return obj
 
 
 class Text(String):
-    """UTF-8 behind an int32."""
+    """A string with an int32 length prefix."""
 
     classic_length = Int32
-    most_bytes = MAX_INT32
+    max_bytes = MAX_INT32
 
 
 class Bytes(Sized):
-    """Opaque bytes."""
-
     def _parse(self, stream: Any, context: Any, path: str) -> bytes | None:
         length = self._read_length(stream, context, path)
         if length is None:
             return None
-        return self._take(length, stream, path)
+        return self._read_bytes(length, stream, path)
 
     def _build(self, obj: Any, stream: Any, context: Any, path: str) -> Any:
         data = None if obj is None else bytes(memoryview(obj))
@@ -170,11 +158,11 @@ class Bytes(Sized):
 
 
 class Records(Bytes):
-    """Record batches: bytes that the generated code hands on as a view of the input, and never copies on the way out."""
+    """Record batches. Generated code parses them as a view of the input, and builds them without copying."""
 
 
 class Array(Sized):
-    """Elements of one type behind their count, as a list. smallest: the fewest bytes of one."""
+    """An array, represented as a list."""
 
     def __init__(self, subcon: Any, smallest: int, compact: bool, nullable: bool) -> None:
         super().__init__(compact, nullable)
@@ -197,7 +185,7 @@ class Array(Sized):
 
 
 class NullableStruct(Construct):  # type: ignore[misc]
-    """A struct or None. marker: what stands in front, an int8 (below 0: None), or in a tagged field a varint (0: None)."""
+    """A struct or None, preceded by `marker`: an int8 (negative for None), or in a tagged field a varint (0 for None)."""
 
     def __init__(self, subcon: Struct, marker: Any) -> None:
         super().__init__()
@@ -220,7 +208,7 @@ class NullableStruct(Construct):  # type: ignore[misc]
 
 
 class TaggedField(NamedTuple):
-    """One known field of a tag section. `is_default(value)`: it need not be written."""
+    """A known tagged field. It is omitted if `is_default(value)`."""
 
     tag: int
     name: str
@@ -231,7 +219,7 @@ class TaggedField(NamedTuple):
 class TagSection(Construct):  # type: ignore[misc]
     """The tagged fields at the end of a flexible struct.
 
-    Parses to {name: value of a known field that was there, UNKNOWN: {tag: bytes} or None}, and builds from the same.
+    The value is a dict of the known fields that are present, by name. Its key UNKNOWN holds {tag: bytes} or None.
     """
 
     UNKNOWN = "unknown_tags"
@@ -259,7 +247,7 @@ class TagSection(Construct):  # type: ignore[misc]
             before, inside = stream.tell(), f"{path} -> {field.name}"
             values[field.name] = field.subcon._parsereport(stream, context, inside)
             if stream.tell() - before != size:
-                raise WireError(f"tag {tag} is {stream.tell() - before} bytes long and not {size}", inside)
+                raise WireError(f"tag {tag} has {stream.tell() - before} bytes but declares {size}", inside)
         values[self.UNKNOWN] = unknown or None
         return values
 
@@ -276,7 +264,7 @@ class TagSection(Construct):  # type: ignore[misc]
 
 
 class GroupStruct(Struct):  # type: ignore[misc]
-    """A Struct that knows its Group, so that objects of the right class can be made from what it parses."""
+    """A Struct that knows its Group, and thus the class of its parsed objects."""
 
     def __init__(self, group: Group, subcons: list[Any]) -> None:
         super().__init__(*subcons)
@@ -287,7 +275,7 @@ SIZED = {schema.String: String, schema.Text: Text, schema.Bytes: Bytes, schema.R
 
 
 def struct_of(shape: resolve.Struct) -> GroupStruct:
-    """Its fields in wire order and, in a flexible version, a TagSection at its end."""
+    """Return the construct Struct for a shape."""
     subcons = [Renamed(construct_of(each), name) for name, each in shape.fields]
     if shape.tagged is not None:
         tagged = [

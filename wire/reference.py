@@ -1,7 +1,6 @@
-"""Reading and writing by construct alone: slow, and the measure of what the generated code must do.
+"""The reference codec, which uses only construct. It is slow, and defines what the generated code must do.
 
-The tests hold both against each other. In a running broker it is used to say which field of a malformed message is wrong
-(`explain_parse`, `explain_build`): the generated code only knows that something is.
+Tests compare the two. The broker uses it only to name the invalid field after the generated code has failed.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from wire.primitives import TAGS, Array, GroupStruct, NullableStruct, TagSection
 if TYPE_CHECKING:
     from wire.schema import Buffer, Message
 
-# An explanation reads the message a second time, some 20 times slower; a hostile peer shall not buy seconds with it.
+# Naming the field takes a second parse that is about 20 times slower. This limit keeps a peer from abusing that.
 EXPLAIN_BYTES = 64 * 1024
 
 FAILURES = (
@@ -34,7 +33,7 @@ FAILURES = (
 
 
 def reference_parse(message: Message, version: int, buf: Buffer, pos: int = 0) -> tuple[Any, int]:
-    """As `Message.parse`. Raises: WireError with the field's path and the byte position."""
+    """Parse like `Message.parse`. A WireError includes the field's path and the byte position."""
     tree = message.struct(version)
     stream = io.BytesIO(memoryview(buf)[pos:])
     try:
@@ -45,7 +44,7 @@ def reference_parse(message: Message, version: int, buf: Buffer, pos: int = 0) -
 
 
 def reference_build(message: Message, version: int, obj: Any) -> list[bytes]:
-    """As `Message.build`. Raises: WireError with the field's path."""
+    """Build like `Message.build`. A WireError includes the field's path."""
     tree = message.struct(version)
     stream = io.BytesIO()
     try:
@@ -75,7 +74,7 @@ def _wire_error(message: Message, version: int, error: Exception, position: int 
 
 
 def to_object(tree: Any, value: Any) -> Any:
-    """Objects of the groups' classes from what construct parsed."""
+    """Convert construct's containers to message objects."""
     if value is None:
         return None
     if isinstance(tree, Array):
@@ -84,29 +83,29 @@ def to_object(tree: Any, value: Any) -> Any:
         return to_object(tree.subcon, value)
     if not isinstance(tree, GroupStruct):
         return value
-    made = {}
+    values = {}
     for sub in tree.subcons:
         part = value[sub.name]
         if sub.name == TAGS:
-            made[TagSection.UNKNOWN] = part[TagSection.UNKNOWN]
+            values[TagSection.UNKNOWN] = part[TagSection.UNKNOWN]
             for field in sub.subcon.fields:
                 if field.name in part:
-                    made[field.name] = to_object(field.subcon, part[field.name])
+                    values[field.name] = to_object(field.subcon, part[field.name])
         else:
-            made[sub.name] = to_object(sub.subcon, part)
-    return tree.group(**made)
+            values[sub.name] = to_object(sub.subcon, part)
+    return tree.group(**values)
 
 
 def to_container(tree: Any, obj: Any) -> Any:
-    """What construct builds from, of objects."""
+    """Convert message objects to construct's containers."""
     if isinstance(tree, Array):
         return None if obj is None else [to_container(tree.subcon, element) for element in obj]
     if isinstance(tree, NullableStruct):
         return None if obj is None else to_container(tree.subcon, obj)
     if not isinstance(tree, GroupStruct):
         return obj
-    if obj is None:  # construct would make an empty one
-        raise WireError(f"None where a {tree.group.name} belongs")
+    if obj is None:  # Construct would build an empty struct.
+        raise WireError(f"expected {tree.group.name}, got None")
     values = {}
     for sub in tree.subcons:
         if sub.name == TAGS:
@@ -123,21 +122,21 @@ def to_container(tree: Any, obj: Any) -> Any:
 def explain_parse(
     message: Message, version: int, buf: Buffer, start: int, end: int, at: int, error: Exception
 ) -> WireError:
-    """The error of a message that the generated code could not read; with the field if that costs little."""
+    """Return the error for input that the generated parser rejected. Name the field only if the input is small."""
     if end - start <= EXPLAIN_BYTES:
         try:
             reference_parse(message, version, memoryview(buf)[:end], start)
-        except WireError as found:
-            return found
+        except WireError as detailed:
+            return detailed
     text = error.message if isinstance(error, WireError) else f"malformed: {error}"
     return WireError(text, f"{message.name} v{version}", min(at, end))
 
 
 def explain_build(message: Message, version: int, obj: Any, error: Exception) -> WireError:
-    """The error of an object that the generated code could not write."""
+    """Return the error for an object that the generated builder rejected."""
     try:
         reference_build(message, version, obj)
-    except WireError as found:
-        return found
+    except WireError as detailed:
+        return detailed
     text = error.message if isinstance(error, WireError) else str(error)
     return WireError(text, f"{message.name} v{version}")

@@ -1,8 +1,8 @@
-"""From a declaration to the shape of one version: its fields in the order of the wire, and how each of them is written.
+"""Resolve a declaration to its shape in one version: the fields in wire order, each with its encoding.
 
-A shape is plain data. The generated functions are made of it (codegen.py), and so is the construct Struct that they are held
-to (primitives.py). That one is made only for who asks for it: to import construct takes longer than to make all functions
-that a command needs.
+A shape is plain data, from which both the generated code (codegen.py) and the reference Struct (primitives.py) derive.
+The reference is created only on demand, because importing construct takes longer than generating all code for a
+command.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from wire.schema import Field, Group, Type
 
 
 class Number(NamedTuple):
-    """A value of fixed size. letter: its format in `struct`."""
+    """A fixed-size value. `letter` is its `struct` format."""
 
     letter: str
 
@@ -29,7 +29,7 @@ UUID = Number("16s")
 
 
 class Sized(NamedTuple):
-    """Text or bytes. compact, nullable: as in primitives.py."""
+    """A string or bytes."""
 
     type: Type
     compact: bool
@@ -41,7 +41,7 @@ class Sized(NamedTuple):
 
     @property
     def length(self) -> Number:
-        """What stands in front, if it is not compact."""
+        """The type of the length prefix in the classic encoding."""
         return Number("h" if self.type is schema.String else "l")
 
 
@@ -53,7 +53,7 @@ class List(NamedTuple):
 
 
 class Tagged(NamedTuple):
-    """One known field of a tag section. `is_default(value)`: it need not be written."""
+    """A known tagged field. It is omitted if `is_default(value)`."""
 
     tag: int
     name: str
@@ -63,7 +63,12 @@ class Tagged(NamedTuple):
 
 
 class Struct(NamedTuple):
-    """absent: what this version lacks. fields: (name, shape). tagged: in the order of tags; None: it is not flexible."""
+    """The shape of a struct.
+
+    Attributes:
+        absent: The fields that this version lacks.
+        tagged: The tagged fields, sorted by tag, or None if the version is not flexible.
+    """
 
     group: Group
     absent: list[Field]
@@ -72,26 +77,27 @@ class Struct(NamedTuple):
 
 
 class Nullable(NamedTuple):
-    """A struct or None. tagged: it is a tagged field."""
+    """A struct or None. `tagged` is true if it is the value of a tagged field."""
 
     struct: Struct
     tagged: bool
 
 
 def resolve(group: Group, version: int, flexible: bool) -> Struct:
-    """The shape of a group in a version of its message. flexible: whether that version is."""
-    made = Struct(group, [], [], [] if flexible else None)
+    struct = Struct(group, [], [], [] if flexible else None)
     for field in group.fields:
         if version not in field.versions:
-            made.absent.append(field)
-        elif made.tagged is not None and field.tag is not None and version in field.tagged:
+            struct.absent.append(field)
+        elif struct.tagged is not None and field.tag is not None and version in field.tagged:
             shape = shape_of(field, version, True, tagged=True)
-            made.tagged.append(Tagged(field.tag, field.name, shape, field.default, default_check(field)))
+            struct.tagged.append(Tagged(field.tag, field.name, shape, field.default, default_check(field)))
         else:
-            made.fields.append((field.name, shape_of(field, version, flexible and version in field.flexible)))
-    if made.tagged:
-        made.tagged.sort(key=lambda each: each.tag)
-    return made
+            struct.fields.append(
+                (field.name, shape_of(field, version, flexible and version in field.flexible))
+            )
+    if struct.tagged:
+        struct.tagged.sort(key=lambda each: each.tag)
+    return struct
 
 
 def shape_of(field: Field, version: int, flexible: bool, tagged: bool = False) -> Any:
@@ -106,21 +112,20 @@ def shape_of(field: Field, version: int, flexible: bool, tagged: bool = False) -
 
 
 def element_of(kind: Type | Group, version: int, flexible: bool) -> Any:
-    """An array's elements; none of them is nullable."""
+    """Return the shape of an array's elements, which are never nullable."""
     if isinstance(kind, Group):
         return resolve(kind, version, flexible)
     return value_of(kind, flexible, False)
 
 
 def value_of(kind: Type, flexible: bool, nullable: bool) -> Any:
-    """A single value."""
     if kind.fmt:
         return Number(kind.fmt)
     return UUID if kind is schema.Uuid else Sized(kind, flexible, nullable)
 
 
 def default_check(field: Field) -> Any:
-    """Tells whether a value is the field's default, so that its tag is left out."""
+    """Return a predicate that tests whether a value is the field's default."""
     default = field.default
     if default == ():
         return lambda value: value is not None and len(value) == 0
@@ -130,7 +135,7 @@ def default_check(field: Field) -> Any:
 
 
 def smallest(shape: Any) -> int:
-    """The fewest bytes that a value can take, at least 1: as in Kafka, an array has no more elements than bytes follow."""
+    """Return a value's minimum encoded size. It is at least 1 because, as in Kafka, a count cannot exceed the bytes left."""
     return max(1, _smallest(shape))
 
 
@@ -141,4 +146,4 @@ def _smallest(shape: Any) -> int:
         return 1 if shape.compact else shape.length.size
     if isinstance(shape, Struct):
         return sum(_smallest(each) for _, each in shape.fields) + (shape.tagged is not None)
-    return 1  # a marker
+    return 1  # The null marker.

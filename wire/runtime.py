@@ -1,7 +1,6 @@
-"""What generated code calls in its rare branches, and the few rules that both paths share.
+"""Helpers for the rare branches of generated code, and the checks that it shares with the reference.
 
-Here are the long varints, the sections of tagged fields, and nothing of construct: headers use some of it before the first
-message is parsed.
+This module must not import construct, because header parsing uses it.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ if TYPE_CHECKING:
 
 MAX_STRING_BYTES = 0x7FFF
 MAX_INT32 = 0x7FFFFFFF
-JOINED_AT_ONCE = 20_000  # pieces; more would hold up other threads for more than a millisecond
+JOINED_AT_ONCE = 20_000  # Joining more would hold the GIL for over a millisecond.
 
 
 def uvarint(value: int) -> bytes:
-    """The bytes of an unsigned varint."""
+    """Encode an unsigned varint."""
     if value < 0x80:
         return bytes((value,))
     out = bytearray()
@@ -31,9 +30,9 @@ def uvarint(value: int) -> bytes:
 
 
 def in_parts(pieces: list[bytes]) -> list[bytes]:
-    """The same bytes in few pieces; frees those that are given."""
+    """Join the pieces into a few buffers, and empty `pieces`."""
     joined = []
-    while pieces:  # from behind, where taking some away costs nothing
+    while pieces:  # Work from the end, where deletion is cheap.
         joined.append(b"".join(pieces[-JOINED_AT_ONCE:]))
         del pieces[-JOINED_AT_ONCE:]
     joined.reverse()
@@ -41,19 +40,19 @@ def in_parts(pieces: list[bytes]) -> list[bytes]:
 
 
 def check_tag(tag: int, last: int, size: int, left: int, path: str = "") -> None:
-    """The rules of a tag section that hold before the field is looked at."""
+    """Check that tags ascend and that the field fits into the remaining bytes."""
     if tag <= last:
-        raise WireError(f"tag {tag} comes behind tag {last}", path)
+        raise WireError(f"tag {tag} follows tag {last}; tags must ascend", path)
     if size > left:
-        raise WireError(f"tag {tag} announces {size} bytes of {left}", path)
+        raise WireError(f"tag {tag} declares {size} bytes, but only {left} remain", path)
 
 
 def tag_section(known: dict[int, list[bytes]], unknown: dict[int, bytes] | None) -> list[bytes]:
-    """The pieces of a tag section: known fields as pieces by tag, and unknown ones, all in ascending order of tags."""
+    """Encode the known and unknown tagged fields, sorted by tag."""
     fields: dict[int, Any] = dict(known)
     for tag, data in (unknown or {}).items():
         if tag in fields or not 0 <= tag <= MAX_INT32:
-            raise WireError(f"{tag} cannot be the tag of an unknown field")
+            raise WireError(f"unknown tag {tag} is out of range or collides with a known field")
         fields[tag] = [bytes(memoryview(data))]
     out = [uvarint(len(fields))]
     for tag in sorted(fields):
@@ -62,7 +61,7 @@ def tag_section(known: dict[int, list[bytes]], unknown: dict[int, bytes] | None)
 
 
 def long_varint(buf: Buffer, pos: int, first: int) -> tuple[int, int]:
-    """(value, position) of a varint whose first byte, `first`, stands before pos and says that more follow."""
+    """Finish reading a multi-byte varint whose `first` byte precedes `pos`. Return its value and end position."""
     value = first & 0x7F
     for shift in (7, 14, 21, 28):
         byte = buf[pos]
@@ -72,19 +71,19 @@ def long_varint(buf: Buffer, pos: int, first: int) -> tuple[int, int]:
             if value > MAX_INT32:
                 break
             return value, pos
-    raise WireError("a varint beyond the largest int32")
+    raise WireError("varint exceeds the int32 range")
 
 
 def long_string(buf: Buffer, pos: int, first: int) -> tuple[int, int]:
-    """As `long_varint`, for the length of a string."""
+    """Like `long_varint`, but enforce the maximum string length."""
     value, pos = long_varint(buf, pos, first)
     if value > MAX_STRING_BYTES + 1:
-        raise WireError(f"a string of {value - 1} bytes")
+        raise WireError(f"a string of {value - 1} bytes exceeds the limit of {MAX_STRING_BYTES}")
     return value, pos
 
 
 def next_tag(buf: Buffer, pos: int, end: int, last: int) -> tuple[int, int, int]:
-    """(tag, position of its content, position behind it), checked."""
+    """Read and check a tagged field's header. Return the tag, and the start and end of the content."""
     tag, pos = varint(buf, pos)
     size, pos = varint(buf, pos)
     check_tag(tag, last, size, end - pos)
@@ -92,13 +91,13 @@ def next_tag(buf: Buffer, pos: int, end: int, last: int) -> tuple[int, int, int]
 
 
 def varint(buf: Buffer, pos: int) -> tuple[int, int]:
-    """(value, position behind it)."""
+    """Read an unsigned varint, and return its value and end position."""
     first = buf[pos]
     return (first, pos + 1) if first < 0x80 else long_varint(buf, pos + 1, first)
 
 
 def unknown_fields(buf: Buffer, pos: int, end: int, count: int) -> tuple[dict[int, bytes] | None, int]:
-    """The fields of a section of which none is known."""
+    """Read tagged fields as raw bytes. `count` is the section's first byte, which precedes `pos`."""
     fields: dict[int, bytes] = {}
     last = -1
     if count > 0x7F:
@@ -106,16 +105,16 @@ def unknown_fields(buf: Buffer, pos: int, end: int, count: int) -> tuple[dict[in
     for _ in range(count):
         last, start, pos = next_tag(buf, pos, end, last)
         fields[last] = bytes(buf[start:pos])
-    return fields or None, pos  # a count of 0 may be written in several bytes
+    return fields or None, pos  # A count of zero may be encoded in several bytes.
 
 
 def string_length(n: int) -> bytes:
-    """The length in front of a compact string; n: its bytes + 1."""
+    """Encode the prefix of a compact string, where `n` is the length + 1."""
     if n > MAX_STRING_BYTES + 1:
-        raise WireError(f"a string of {n - 1} bytes")
+        raise WireError(f"a string of {n - 1} bytes exceeds the limit of {MAX_STRING_BYTES}")
     return uvarint(n)
 
 
 def fail(text: str) -> Any:
-    """Raise, from within an expression."""
+    """Raise WireError from within an expression."""
     raise WireError(text)

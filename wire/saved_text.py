@@ -1,7 +1,7 @@
-"""Text as people save it: files that somebody writes for pykbroker or its tools, in whichever of the usual encodings.
+"""Detect the encoding of user-written text files.
 
-Editors save UTF-8, those of Windows also with a mark at its beginning, PowerShell's `>` saves UTF-16, and old programs a
-code page, which nobody can tell from another.
+Windows editors may add a byte order mark (BOM) to UTF-8, and PowerShell's `>` writes UTF-16. A legacy code page cannot
+be detected, so the caller has to name it.
 """
 
 from __future__ import annotations
@@ -11,62 +11,62 @@ import re
 
 MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # Must precede UTF-16, whose BOM is a prefix of it.
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 
-NO_TEXT = re.compile("[\0-\x08\x0e-\x1a\x1c-\x1f\x7f\ufffd-\uffff]")
-"""What no text has; a terminal's colours begin with \\x1b."""
+BINARY_CHARACTERS = re.compile("[\0-\x08\x0e-\x1a\x1c-\x1f\x7f\ufffd-\uffff]")
+"""Characters that indicate binary data. ESC is allowed for terminal colours."""
 
 UNDECODED = re.compile("[\udc80-\udcff]+")
 
-MIXED = "a part of it is in UTF-16; save all of it as UTF-8"
+MIXED_ENCODING_ERROR = "it is only partly UTF-16; save the whole file as UTF-8"
 
 
 def text_of(data: bytes, code_page: str | None = None) -> str:
-    """What a file says. code_page: what it is in if it is not in Unicode. Raises: ValueError."""
-    mark, encoding = encoding_of(data)
+    """Decode a file, using `code_page` for bytes that are not Unicode. Raises ValueError with the cause and fix."""
+    bom, encoding = encoding_of(data)
     if encoding is None and b"\0" in data:
         is_mixed = data.count(0) * 4 > len(data) and b"\n" in data
-        raise ValueError(MIXED if is_mixed else "it is no text")
+        raise ValueError(MIXED_ENCODING_ERROR if is_mixed else "it is not a text file")
     try:
-        text = data[len(mark) :].decode(encoding or "utf-8")
+        text = data[len(bom) :].decode(encoding or "utf-8")
     except UnicodeDecodeError as error:
         if encoding not in (None, "utf-8"):
-            raise ValueError(MIXED) from None
-        if code_page is None or mark:
-            line = data.count(b"\n", 0, error.start + len(mark)) + 1
-            raise ValueError(f"line {line} is not in UTF-8; save the file so") from None
-        # Part by part, since somebody may have added a line to a file in UTF-8.
+            raise ValueError(MIXED_ENCODING_ERROR) from None
+        if code_page is None or bom:
+            line = data.count(b"\n", 0, error.start + len(bom)) + 1
+            raise ValueError(f"line {line} is not valid UTF-8; save the file as UTF-8") from None
+        # Use the code page only for the invalid parts, because the other lines may be UTF-8.
         text = data.decode("utf-8", "surrogateescape")
         return UNDECODED.sub(lambda part: part[0].encode("utf-8", "surrogateescape").decode(code_page), text)
-    if "\u0a0d" in text:  # a line end of one byte for each sign, read as one sign
-        raise ValueError(MIXED)
+    if "\u0a0d" in text:  # A single-byte CRLF that was decoded as UTF-16.
+        raise ValueError(MIXED_ENCODING_ERROR)
     return text
 
 
 def encoding_of(data: bytes) -> tuple[bytes, str | None]:
-    """By how a text begins: its mark, which may be missing, and the encoding; None: UTF-8, a code page, or no text."""
-    for mark, encoding in MARKS:
-        if data.startswith(mark):
-            return mark, encoding
-    return b"", unmarked_utf16(data) if b"\0" in data else None
+    """Return the BOM, which may be empty, and the encoding. None means UTF-8, a code page or binary data."""
+    for bom, encoding in MARKS:
+        if data.startswith(bom):
+            return bom, encoding
+    return b"", detect_utf16(data) if b"\0" in data else None
 
 
-def unmarked_utf16(data: bytes) -> str | None:
-    """As some programs of Windows write to pipes. At least half of its signs have to be Latin."""
+def detect_utf16(data: bytes) -> str | None:
+    """Detect UTF-16 without a BOM, which some Windows programs write to pipes. Half of the text must be Latin."""
     even, odd = data[::2].count(0), data[1::2].count(0)
     if 2 * max(even, odd) < len(data) // 2 or len(data) % 2:
         return None
     encoding = "utf-16-be" if even > odd else "utf-16-le"
     text = data.decode(encoding, "replace")
-    if NO_TEXT.search(text) or text.count("\n") != data.count(b"\n"):
+    if BINARY_CHARACTERS.search(text) or text.count("\n") != data.count(b"\n"):
         return None
     return encoding
 
 
 def marked_text(data: bytes) -> str | None:
-    """The text behind a mark that tells its encoding; None: there is no mark. Raises: ValueError."""
+    """Decode `data` if it starts with a BOM, and return None otherwise."""
     return text_of(data) if encoding_of(data)[0] else None

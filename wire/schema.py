@@ -1,4 +1,4 @@
-"""Declarations: one Message for all its versions, a line per field.
+"""Message declarations. One Message covers all versions, like one of Kafka's JSON message definitions.
 
     FetchRequest = Message("FetchRequest", key=1, kind="request", versions="0-18", flexible="12+", fields=[
         Field("max_wait_ms", Int32),
@@ -6,21 +6,17 @@
         Field("cluster_id", String, "12+", nullable="12+", tag=0, default=None),
         ...
 
-A declaration is data and costs nothing but its objects: versions are read, classes and code are made when a message is first
-used, each for itself, and construct is imported when somebody asks for the reference.
+Declarations are cheap to import: classes and code are generated on first use.
 
     declaration --Message.shape(v)--> shape --codegen--> parse(buf, pos), build(obj)
                                         |
-                                        +--Message.struct(v)--> plain construct Struct
-                                                                  |
-                                                                  +--wire.reference--> the same objects, slowly; what the
-                                                                                       tests and errors use
+                                        +--Message.struct(v)--> construct Struct, used by wire.reference
 
-Every Group has one class with slots for the fields of all versions. After parsing, a field that the version lacks has its
-default; in building it is skipped. So code that handles messages is blind to versions. A struct field that is not nullable
-defaults to one shared instance that cannot be changed (an assignment to its fields says so): assign a new one instead.
+Each Group has one class with the fields of all versions. A field that a version lacks has its default after parsing,
+and is skipped when building, so handlers can ignore versions. A non-nullable struct field defaults to a shared
+immutable instance; assign a new one to change it.
 
-A type checker and an editor see these classes: FetchRequest is a type there, with typed fields (wire/typed.pyi tells how).
+wire/typed.pyi explains how type checkers see these classes.
 """
 
 from __future__ import annotations
@@ -46,7 +42,7 @@ UNKNOWN_TAGS = "unknown_tags"
 
 
 class Versions(NamedTuple):
-    """A range of versions, both ends included; empty if first > last. Kafka's text: "3-7", "0+", "5", "none"."""
+    """An inclusive range of versions, which is empty if first > last."""
 
     first: int
     last: int
@@ -67,17 +63,17 @@ _ranges: dict[str, Versions] = {"": NO_VERSION, "none": NO_VERSION}
 
 
 def versions_of(text: str) -> Versions:
-    """Versions from Kafka's text."""
-    found = _ranges.get(text)
-    if found is None:
+    """Parse Kafka's notation: "3-7", "0+", "5" or "none"."""
+    cached = _ranges.get(text)
+    if cached is None:
         first, dash, last = text.rstrip("+").partition("-")
         top = LATEST if text.endswith("+") else int(last if dash else first)
-        found = _ranges[text] = Versions(int(first), top)
-    return found
+        cached = _ranges[text] = Versions(int(first), top)
+    return cached
 
 
 class Type:
-    """A type of one value. fmt: its letter in `struct` if it is a number. default: what a field has if nothing is said."""
+    """A scalar type. `fmt` is its `struct` format letter if it is a number."""
 
     __slots__ = ("default", "fmt", "name")
 
@@ -100,14 +96,12 @@ Int64 = Type("int64", 0, "q")
 Float64 = Type("float64", 0.0, "d")
 Uuid = Type("uuid", bytes(16))
 String = Type("string", "")
-Text = Type("text", "")  # a string behind an int32, as ZooKeeper writes it; none of Kafka's messages has one
+Text = Type("text", "")  # A string with an int32 length, used only by ZooKeeper.
 Bytes = Type("bytes", b"")
 Records = Type("records", None)
 
 
 class Array:
-    """A list of values of one type or struct."""
-
     __slots__ = ("element",)
     default: Any = ()
 
@@ -116,7 +110,6 @@ class Array:
 
     @property
     def name(self) -> str:
-        """Kafka's name of the type."""
         return f"[]{self.element.name}"
 
     def __repr__(self) -> str:
@@ -127,14 +120,26 @@ _UNSET: Any = object()
 
 
 class Field:
-    """One field.
+    """A field of a struct. Version ranges use Kafka's notation.
 
-    versions: those that have it. nullable: those in which it may be None. tag: its number where it is a tagged field, in the
-    versions `tagged` (all that have it, if not said). default: what it has unless set. kafka: Kafka's name where that does
-    not follow from ours. flexible: versions with compact encoding, where that differs from the message's.
+    Args:
+        nullable: The versions in which it may be None.
+        tagged: The versions in which it is tagged. With `tag`, this defaults to `versions`.
+        kafka: Kafka's name for it, if that is not `name` in CamelCase.
+        flexible: The versions with compact encoding, if they differ from the message's.
     """
 
-    __slots__ = ("flexible", "kafka", "name", "nullable", "set_default", "tag", "tagged", "type", "versions")
+    __slots__ = (
+        "explicit_default",
+        "flexible",
+        "kafka",
+        "name",
+        "nullable",
+        "tag",
+        "tagged",
+        "type",
+        "versions",
+    )
 
     def __init__(
         self,
@@ -153,7 +158,7 @@ class Field:
         self.type = type
         self.versions = versions_of(versions)
         self.nullable = versions_of(nullable)
-        self.set_default = default
+        self.explicit_default = default
         self.tag = tag
         self.tagged = versions_of(tagged) if tagged or tag is None else self.versions
         self.kafka = kafka
@@ -161,19 +166,17 @@ class Field:
 
     @property
     def default(self) -> Any:
-        """The value unless set; of a struct the shared instance."""
-        if self.set_default is not _UNSET:
-            return self.set_default
+        if self.explicit_default is not _UNSET:
+            return self.explicit_default
         return self.type.default
 
     @property
     def has_default(self) -> bool:
-        """Whether the declaration says a default of its own."""
-        return self.set_default is not _UNSET
+        """Whether the declaration overrides the type's default."""
+        return self.explicit_default is not _UNSET
 
     @property
     def kafka_name(self) -> str:
-        """The name in Kafka's definition."""
         return self.kafka or "".join(part[:1].upper() + part[1:] for part in self.name.split("_"))
 
     def __repr__(self) -> str:
@@ -181,7 +184,7 @@ class Field:
 
 
 class WireStruct:
-    """Base of the classes behind groups and messages."""
+    """The base of the generated classes."""
 
     __slots__ = ()
     _group: Group
@@ -198,19 +201,19 @@ class WireStruct:
     __hash__ = None  # type: ignore[assignment]
 
 
-def has_error(answer: object, code: int) -> bool:
-    """Whether it stands anywhere in an answer."""
-    if isinstance(answer, list | tuple):
-        return any(has_error(part, code) for part in answer)
-    if not isinstance(answer, WireStruct):
+def has_error(response: object, code: int) -> bool:
+    """Return whether `code` is in an `error_code` field at any depth."""
+    if isinstance(response, list | tuple):
+        return any(has_error(part, code) for part in response)
+    if not isinstance(response, WireStruct):
         return False
-    return getattr(answer, "error_code", None) == code or any(
-        has_error(getattr(answer, name), code) for name in answer._group.slots
+    return getattr(response, "error_code", None) == code or any(
+        has_error(getattr(response, name), code) for name in response._group.slots
     )
 
 
 def _same(one: Any, other: Any) -> bool:
-    """Equal; an array may be a list here and a tuple there, and a NaN is like another."""
+    """Compare two values, treating lists like tuples and NaN as equal to NaN."""
     if one != one:
         return bool(other != other)
     if one.__class__ is tuple or other.__class__ is tuple:
@@ -219,7 +222,7 @@ def _same(one: Any, other: Any) -> bool:
 
 
 class Group(_Class):
-    """A struct: a name and fields. Calling it makes an instance, and a type checker takes it for the class."""
+    """The declaration of a struct. Calling it creates an instance, and type checkers treat it as the class."""
 
     __slots__ = ("__weakref__", "_candidates", "_cls", "_default", "fields", "name")
 
@@ -230,7 +233,7 @@ class Group(_Class):
         self._candidates: list[Any] = []
         self._default: Any = None
 
-    if not TYPE_CHECKING:  # which reads the fields in the stubs
+    if not TYPE_CHECKING:  # Type checkers take the signature from the stubs.
 
         def __call__(self, *args: Any, **values: Any) -> Any:
             return (self._cls or self.cls)(*args, **values)
@@ -243,12 +246,11 @@ class Group(_Class):
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """Names of the attributes of an instance."""
         return (*(field.name for field in self.fields), UNKNOWN_TAGS)
 
     @property
     def cls(self: _Same) -> _Same:
-        """The class behind it, made at first use: for hot paths."""
+        """The generated class. Hot paths call it directly."""
         if self._cls is None:
             # Callers compare classes by identity, so threads that race here must agree: the first class wins.
             self._candidates.append(_make_class(self))
@@ -257,9 +259,11 @@ class Group(_Class):
 
     @property
     def default(self) -> Any:
-        """The shared instance that stands for "not set"; it cannot be changed."""
+        """The shared immutable instance with all defaults."""
         if self._default is None:
-            frozen = type(self.cls.__name__, (self.cls,), {"__slots__": (), "__setattr__": _refuse_change})
+            frozen = type(
+                self.cls.__name__, (self.cls,), {"__slots__": (), "__setattr__": _reject_assignment}
+            )
             self._default = object.__new__(frozen)
             for field in self.fields:
                 object.__setattr__(self._default, field.name, field.default)
@@ -267,14 +271,13 @@ class Group(_Class):
         return self._default
 
 
-def _refuse_change(self: Any, name: str, value: Any) -> None:
+def _reject_assignment(self: Any, name: str, value: Any) -> None:
     raise AttributeError(
-        f"{self._group.name}.{name}: this is the default that all share; assign a new {self._group.name}"
+        f"cannot set {self._group.name}.{name} on the shared default; assign a new {self._group.name}"
     )
 
 
 def _make_class(group: Group) -> Any:
-    """A class with slots and an __init__ of keyword arguments."""
     names = [field.name for field in group.fields]
     defaults = {f"d{i}": field.default for i, field in enumerate(group.fields)}
     arguments = "".join(f", {name}=d{i}" for i, name in enumerate(names))
@@ -296,10 +299,12 @@ _RESPONSES: dict[str, Message] = {}
 
 
 class Message(Group):
-    """A request, response, header or stored record.
+    """The declaration of a request, response, header or stored record.
 
-    key: API key, or of a stored key or value its record type; None for the rest. kind: "request", "response", "header",
-    "key", "value" or "data". versions: those that exist. flexible: those with compact encoding and tagged fields (KIP-482).
+    Args:
+        key: The API key, the record type of a stored key or value, or None.
+        kind: "request", "response", "header", "key", "value" or "data".
+        flexible: The versions with compact encoding and tagged fields (KIP-482).
     """
 
     __slots__ = ("_builders", "_parsers", "_structs", "flexible", "key", "kind", "versions")
@@ -327,65 +332,66 @@ class Message(Group):
 
     @property
     def response(self) -> Message:
-        """To a request; it is declared in the same module."""
+        """The response to this request."""
         return _RESPONSES[self.name.removesuffix("Request")]
 
     def flexible_version(self, version: int) -> bool:
-        """Whether a version has compact encoding and tagged fields."""
         return version in self.flexible
 
     def shape(self, version: int) -> Struct:
-        """How the fields of a version are written. Raises: WireError for a version that does not exist."""
+        """Return the wire layout of a version. Raises WireError if the version does not exist."""
         if version not in self.versions:
-            raise WireError(f"{self.name} has the versions {self.versions}, and no {version}")
+            raise WireError(f"{self.name} has no version {version} (valid: {self.versions})")
         from wire.resolve import resolve
 
         return resolve(self, version, version in self.flexible)
 
     def struct(self, version: int) -> Any:
-        """The plain construct Struct of a version: the reference. Raises: WireError, as `shape`."""
-        found = self._structs.get(version)
-        if found is None:
+        """Return the reference construct Struct of a version."""
+        cached = self._structs.get(version)
+        if cached is None:
             from wire.primitives import struct_of
 
-            found = self._structs[version] = struct_of(self.shape(version))
-        return found
+            cached = self._structs[version] = struct_of(self.shape(version))
+        return cached
 
     def parser(self, version: int) -> Parser:
-        """parse(buf, pos=0, end=None) -> (obj, end position), generated at first use. A message that would end behind `end`
-        (len(buf) unless given) raises WireError, as all malformed input does."""
-        found = self._parsers.get(version)
-        if found is None:
+        """Return `parse(buf, pos=0, end=None)`, which returns the object and its end position.
+
+        The parser raises WireError if the message is malformed or extends past `end`.
+        """
+        cached = self._parsers.get(version)
+        if cached is None:
             from wire.codegen import make_parser
 
-            found = self._parsers[version] = make_parser(self, version)
-        return found
+            cached = self._parsers[version] = make_parser(self, version)
+        return cached
 
     def builder(self, version: int) -> Builder:
-        """build(obj) -> list of buffers, generated at first use. Raises WireError for a value that does not fit."""
-        found = self._builders.get(version)
-        if found is None:
+        """Return `build(obj)`, which returns a list of buffers, or raises WireError for an invalid value."""
+        cached = self._builders.get(version)
+        if cached is None:
             from wire.codegen import make_builder
 
-            found = self._builders[version] = make_builder(self, version)
-        return found
+            cached = self._builders[version] = make_builder(self, version)
+        return cached
 
     def parse(self, version: int, buf: Buffer, pos: int = 0) -> tuple[Any, int]:
-        """(obj, position behind it). Raises: WireError."""
+        """Return the object and its end position. Raises WireError for malformed input."""
         return (self._parsers.get(version) or self.parser(version))(buf, pos)
 
     def build(self, version: int, obj: Any) -> list[Any]:
-        """Buffers to send one after the other; `records` fields as they are, uncopied. Raises: WireError."""
+        """Return the buffers to send, without copying `records` fields. Raises WireError for an invalid value."""
         return (self._builders.get(version) or self.builder(version))(obj)
 
     def reference_parse(self, version: int, buf: Buffer, pos: int = 0) -> tuple[Any, int]:
-        """As `parse`, by construct alone: slow, and its errors name the field."""
+        """Like `parse`, but use the slow reference codec."""
         from wire.reference import reference_parse
 
         return reference_parse(self, version, buf, pos)
 
     def reference_build(self, version: int, obj: Any) -> list[bytes]:
-        """As `build`, by construct alone, as one buffer."""
+        """Like `build`, but use the slow reference codec."""
         from wire.reference import reference_build
 
         return reference_build(self, version, obj)

@@ -1,4 +1,4 @@
-"""What the writers of parsers and builders have in common: lines of a function, and the names it uses."""
+"""The common base of the parser and builder generators."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from typing import Any
 from wire.errors import WireError
 from wire.runtime import fail
 
-NULL = "null, but it is not nullable"
-SHORT_ARRAY = 10  # numbers: replicas of a partition and the like, for which a compiled format is kept
+NULL = "null in a non-nullable field"
+SHORT_ARRAY = 10  # Shorter arrays of numbers, such as replica lists, use a precompiled format.
 
 _structs: dict[str, struct.Struct] = {}
 
 
 def struct_of(fmt: str) -> struct.Struct:
-    """The compiled `struct` of a format, shared by all messages."""
-    found = _structs.get(fmt)
-    if found is None:
-        found = _structs[fmt] = struct.Struct(">" + fmt)
-    return found
+    """Return the cached big-endian `struct.Struct` for a format."""
+    compiled = _structs.get(fmt)
+    if compiled is None:
+        compiled = _structs[fmt] = struct.Struct(">" + fmt)
+    return compiled
 
 
 class SourceWriter:
-    """Lines of a function, and the names that it uses."""
+    """Collects the lines of a generated function and its globals."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
-        self.depth = 2  # within def and try
+        self.depth = 2  # Inside `def` and `try`.
         self.names: dict[str, Any] = {"W": WireError, "fail": fail}
         self._count = 0
         self._constants: dict[int, str] = {}
@@ -36,12 +36,12 @@ class SourceWriter:
         self.lines.append("    " * self.depth + line)
 
     def name(self, prefix: str) -> str:
-        """A new local name."""
+        """Return a new local variable name."""
         self._count += 1
         return f"{prefix}{self._count}"
 
     def constant(self, value: Any, prefix: str) -> str:
-        """A global name for a value."""
+        """Bind a value to a global, and return its name."""
         key = id(value)
         if key not in self._constants:
             self._constants[key] = self.name(prefix)
@@ -49,7 +49,7 @@ class SourceWriter:
         return self._constants[key]
 
     def literal(self, value: Any) -> str:
-        """An expression for a field's default."""
+        """Return an expression for a field's default."""
         if value is None or value == () or isinstance(value, bool | int | str):
             return repr(value)
         return self.constant(value, "D")

@@ -1,7 +1,6 @@
-"""`python -m wire.stubs` writes a stub beside each module of messages, from which type checkers and editors know the fields.
+"""Generate the .pyi stub of each message module: `python -m wire.stubs`, or `python -m wire.stubs zk.schemas`.
 
-`python -m wire.stubs zk.schemas` does it for the messages of ZooKeeper. wire/typed.pyi says what a declaration is to a type
-checker. tests/wire/test_stubs.py fails while a stub is not what this writes.
+wire/typed.pyi explains the stubs. tests/wire/test_stubs.py fails if one is out of date.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ from wire import schema
 from wire.catalog import PACKAGES
 from wire.schema import NO_VERSION, Array, Field, Group, Message, Type
 
-HEAD = """\
+HEADER = """\
 # written by python -m wire.stubs
 from collections.abc import Sequence
 
 {imports}from wire.typed import RecordsField, TypedGroup, TypedMessage, TypedRequest
 """
-LINE = 110
-"""As `make format` wraps."""
+MAX_LINE_LENGTH = 110
+"""The formatter's line length."""
 _TYPES = {
     schema.Bool: "bool",
     schema.Float64: "float",
@@ -38,14 +37,14 @@ _TYPES = {
 
 
 def declaring() -> Iterator[str]:
-    """The modules of Kafka's messages."""
+    """Yield the names of the modules that declare Kafka's messages."""
     for package in PACKAGES:
-        for found in iter_modules(import_module(package).__path__):
-            yield f"{package}.{found.name}"
+        for module in iter_modules(import_module(package).__path__):
+            yield f"{package}.{module.name}"
 
 
 def stub_of(name: str) -> tuple[Path, str]:
-    """The file and the text of a module's stub."""
+    """Return the path and text of a module's stub."""
     module = import_module(name)
     return Path(inspect.getfile(module)).with_suffix(".pyi"), _text(module)
 
@@ -55,7 +54,7 @@ def _text(module: ModuleType) -> str:
     names = {value: name for name, value in vars(module).items() if isinstance(value, Group)}
     imports = "".join(re.findall(rf"^from (?:{'|'.join(PACKAGES)})\..*\n", source, re.MULTILINE))
     classes = [_class(group, names) for group, name in names.items() if f"\n{name} = " in source]
-    return "\n".join((HEAD.format(imports=imports), *classes))
+    return "\n".join((HEADER.format(imports=imports), *classes))
 
 
 def _class(group: Group, names: dict[Group, str]) -> str:
@@ -64,7 +63,7 @@ def _class(group: Group, names: dict[Group, str]) -> str:
     if isinstance(group, Message) and group.kind == "request" and response in names.values():
         base = f"TypedRequest[{response}]"
     head = f"class {names[group]}({base}):"
-    if len(head) > LINE:
+    if len(head) > MAX_LINE_LENGTH:
         head = f"class {names[group]}(\n    {base}\n):"
     lines = [f"    {field.name}: {_type(field, names)} = {_default(field)}" for field in group.fields]
     return "\n".join((head, *lines, "")) if lines else f"{head} ...\n"
@@ -85,7 +84,7 @@ def _element(kind: Type | Group, names: dict[Group, str]) -> str:
 
 
 def _default(field: Field) -> str:
-    """The value where it is short, as editors show it."""
+    """Return the default as a literal if it is short, or else "..."."""
     value = field.default
     is_short = value in (None, (), b"") or isinstance(value, int | float | str)
     return repr(value).replace("'", '"') if is_short and field.type is not schema.Records else "..."

@@ -1,11 +1,10 @@
-"""What a type checker takes declarations for. There is no module behind this stub: import it under TYPE_CHECKING only.
+"""Declarations as type checkers see them. This stub has no module: import it only under TYPE_CHECKING.
 
-`FetchRequest` is an object that is called to make instances. To a type checker it is their class, so that one name does for
-both: `def handle(request: FetchRequest)` and `FetchRequest(max_wait_ms=500)`. The stubs beside the declarations have a
-class with typed fields for each Group and Message (`python -m wire.stubs` writes them); here is what these classes share.
-Group and Message are their metaclasses, as `FetchRequest.key` and `.versions` belong to the class, and not to an instance.
+At run time, `FetchRequest` is a callable object that creates instances. The generated stubs present it as a class, so
+one name works in both `def handle(request: FetchRequest)` and `FetchRequest(max_wait_ms=500)`. Those classes derive
+from the ones below. Group and Message are their metaclasses, because `key` and `versions` belong to the class.
 
-A field has the type that it has in any version: one that may be null in some may be None.
+A field is optional if it is nullable in any version.
 """
 
 from collections.abc import Callable, Sized
@@ -14,7 +13,7 @@ from typing import Any, Generic, Self, TypeVar, dataclass_transform
 from wire.schema import Buffer, Group, Message, WireStruct
 
 class RecordsField:
-    """Record batches. What is sent may also be something by which the transport finds the bytes."""
+    """Record batches. A sender may also assign an object from which the transport reads the bytes."""
 
     def __get__(self, obj: object, owner: Any) -> bytes | memoryview | None: ...
     def __set__(self, obj: object, value: Sized | None) -> None: ...

@@ -86,7 +86,7 @@ BAD = {
     "HTTP GET": (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "it is HTTP, not a Kafka request"),
     "HTTP POST": (b"POST /topics HTTP/1.1\r\n\r\n", "it is HTTP, not a Kafka request"),
     "HTTP/2": (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "it is HTTP, not a Kafka request"),
-    "TLS": (TLS_HELLO, "a client needs another one, or security.protocol=PLAINTEXT or SASL_PLAINTEXT"),
+    "TLS": (TLS_HELLO, "an SSL listener, or set security.protocol=PLAINTEXT or SASL_PLAINTEXT"),
     "SSH": (b"SSH-2.0-OpenSSH_9.2\r\n", "it is SSH, not a Kafka request"),
 }
 

@@ -388,7 +388,7 @@ def test_what_somebody_may_not_do_is_refused_with_the_reason(anywhere: Run, tmp_
             assert ask(site, "/api/topics")[1]["rows"][0]["name"] == "orders"
             answers = [ask(site, f"/api/{path}", body) for path, body in REFUSED]
         assert [(status, told["kind"]) for status, told in answers] == [(409, "refused")] * len(REFUSED)
-        assert ["no right" in told["error"] for _, told in answers] == [True] * len(REFUSED), answers
+        assert ["not authorized" in told["error"] for _, told in answers] == [True] * len(REFUSED), answers
 
 
 def test_a_broker_that_a_test_has_asked_for(broker: Broker) -> None:

@@ -26,4 +26,4 @@ def test_a_transaction_that_holds_up_consumers(run: Run, broker: Broker) -> None
     with pytest.raises(KafkaException):
         producer.commit_transaction(10)
     assert "is not open" in run("transactions", "abort", "shop", "--yes").err
-    assert "there is no such transactional id" in run("transactions", "describe", "nothing").err
+    assert "there is no such transactional ID" in run("transactions", "describe", "nothing").err

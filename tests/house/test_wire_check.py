@@ -42,7 +42,7 @@ def conversation(client: Client) -> None:
     assert client.call("Fetch", 12, **fetch_fields("unheard", 0, 0)).responses
 
 
-def test_a_scripted_conversation_shows_no_difference(tmp_path: Path) -> None:
+def test_scripted_requests_match_the_reference(tmp_path: Path) -> None:
     broker = Serve(tmp_path, environ={"PYKBROKER_WIRE_CHECK": "1"})
     try:
         with Client(broker.start().address) as client:
@@ -55,7 +55,7 @@ def test_a_scripted_conversation_shows_no_difference(tmp_path: Path) -> None:
 
 # In kafka-python, on Python 3.11.
 @pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated:DeprecationWarning")
-def test_stock_clients_show_no_difference(tmp_path: Path) -> None:
+def test_stock_clients_match_the_reference(tmp_path: Path) -> None:
     """librdkafka and kafka-python: a topic, records there and back, in a group."""
     broker = Serve(
         tmp_path,
@@ -113,7 +113,7 @@ def checked(message: Message, wrong: Callable[..., Any]) -> Callable[..., Any]:
     return disagreement_closes(check.checked_parser(message, 0, wrong))
 
 
-def test_a_difference_is_one_error_line_and_ends_the_connection(caplog: pytest.LogCaptureFixture) -> None:
+def test_mismatch_logs_one_line_and_closes_the_connection(caplog: pytest.LogCaptureFixture) -> None:
     message = Message(
         "Said", key=None, kind="data", versions="0", flexible="none", fields=[Field("n", Int32)]
     )
@@ -122,13 +122,13 @@ def test_a_difference_is_one_error_line_and_ends_the_connection(caplog: pytest.L
         liar(b"\0\0\0\x07", 0, 4)
     (record,) = caplog.records
     text = record.getMessage()
-    assert "Said v0.n: generated code gives 8, construct 7; from 4 bytes 00000007" in text
+    assert "Said v0.n: generated code returned 8, construct returned 7; input: 4 bytes 00000007" in text
     assert "\n" not in text
     with pytest.raises(WireError):
         checked(message, message.parser(0))(b"\0\0", 0, 2)
 
 
-def test_it_costs_nothing_when_it_is_off(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_costs_nothing_when_disabled(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a version is bound to are the generated functions themselves."""
     monkeypatch.delenv("PYKBROKER_WIRE_CHECK", raising=False)
     bound = Bound(BY_KEY[18], 3)

@@ -31,10 +31,10 @@ def test_dos_eof_marker_is_removed(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        ("a\nGröße".encode("latin-1"), "line 2 is not in UTF-8; save the file so"),
-        (bytes(range(256)), "it is no text"),
-        ("one line\n".encode("utf-16") + b"another\r\n", "a part of it is in UTF-16"),
-        (b"one line\r\n" + "another one\r\n".encode("utf-16-le"), "a part of it is in UTF-16"),
+        ("a\nGröße".encode("latin-1"), "line 2 is not valid UTF-8; save the file as UTF-8"),
+        (bytes(range(256)), "it is not a text file"),
+        ("one line\n".encode("utf-16") + b"another\r\n", "it is only partly UTF-16"),
+        (b"one line\r\n" + "another one\r\n".encode("utf-16-le"), "it is only partly UTF-16"),
     ],
 )
 def test_unreadable_text_is_rejected(tmp_path: Path, data: bytes, said: str) -> None:

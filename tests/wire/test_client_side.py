@@ -28,7 +28,7 @@ def asked(times: int) -> ClientSide:
     return side
 
 
-def test_a_request_has_its_number_and_says_who_asks() -> None:
+def test_request_has_correlation_id_and_client_id() -> None:
     side = asked(1)
     data = side.ask(FindCoordinatorRequest, VERSION, REQUEST)
     assert int.from_bytes(data[:LENGTH_BYTES], "big") == len(data) - LENGTH_BYTES
@@ -39,7 +39,7 @@ def test_a_request_has_its_number_and_says_who_asks() -> None:
 
 @given(st.lists(st.text(max_size=40), max_size=6), st.lists(st.integers(0, 90), max_size=30))
 @settings(max_examples=200, database=None)
-def test_answers_survive_any_split(hosts: list[str], cuts: list[int]) -> None:
+def test_responses_survive_any_split(hosts: list[str], cuts: list[int]) -> None:
     side = asked(len(hosts))
     stream = b"".join(answer(number, host) for number, host in enumerate(hosts, 1))
     found = []
@@ -53,27 +53,27 @@ def test_answers_survive_any_split(hosts: list[str], cuts: list[int]) -> None:
     assert found == hosts
 
 
-def test_a_request_may_have_no_answer_and_an_answer_has_its_request() -> None:
+def test_response_may_be_skipped_but_must_match_a_request() -> None:
     side = asked(3)
     assert side.hear(answer(2), FindCoordinatorResponse, VERSION) is not None
-    for number, said in ((2, "answer 2 to request 3"), (4, "answer 4 to request 3")):
-        with pytest.raises(WireError, match=said):
+    for number in (2, 4):
+        with pytest.raises(WireError, match=f"correlation ID {number}; the last request had 3"):
             side.hear(answer(number), FindCoordinatorResponse, VERSION)
 
 
-def test_numbers_begin_anew_behind_the_last_one() -> None:
+def test_correlation_id_wraps_around() -> None:
     side = asked(0)
     side.asked = side._answered = LAST_ID
     side.ask(FindCoordinatorRequest, VERSION, REQUEST)
     assert side.hear(answer(0), FindCoordinatorResponse, VERSION) is not None
 
 
-def test_an_answer_that_is_too_large_is_not_waited_for() -> None:
+def test_oversized_response_is_rejected_at_once() -> None:
     with pytest.raises(FrameError, match="1001 is above the limit of 1000"):
         asked(1).hear((1001).to_bytes(4, "big"), FindCoordinatorResponse, VERSION)
 
 
-def test_an_answer_does_not_go_on_in_the_next_one() -> None:
+def test_response_cannot_extend_into_the_next_frame() -> None:
     short = answer(1)[LENGTH_BYTES:-1]
     with pytest.raises(WireError):
         asked(2).hear(frame([short]) + answer(2), FindCoordinatorResponse, VERSION)

@@ -12,14 +12,14 @@ def test_unicode_in_any_form(encoding: str) -> None:
     assert text_of("Größe = 7\n".encode(encoding)) == "Größe = 7\n"
 
 
-def test_a_code_page_is_taken_only_where_it_is_known() -> None:
+def test_code_page_is_used_only_if_given() -> None:
     data = "Größe".encode("latin-1")
     assert text_of(data, "latin-1") == "Größe"
     assert text_of("für 5 €\n".encode() + data, "latin-1") == "für 5 €\nGröße"
-    with pytest.raises(ValueError, match="line 1 is not in UTF-8; save the file so"):
+    with pytest.raises(ValueError, match="line 1 is not valid UTF-8; save the file as UTF-8"):
         text_of(data)
 
 
-def test_no_text() -> None:
-    with pytest.raises(ValueError, match="no text"):
+def test_binary_data_is_rejected() -> None:
+    with pytest.raises(ValueError, match="not a text file"):
         text_of(bytes(range(1, 200)) + b"\0")

@@ -1,6 +1,6 @@
-"""AddOffsetsToTxn (key 25): a group's committed offsets will be part of the transaction (KIP-98).
+"""AddOffsetsToTxn (key 25): add a group's offset commits to a transaction (KIP-98).
 
-v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE (KIP-890).
+v2 adds PRODUCER_FENCED, and v4 TRANSACTION_ABORTABLE (KIP-890).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ AddOffsetsToTxnResponse = Message(
     versions="0-4",
     flexible="3+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
     ],
 )

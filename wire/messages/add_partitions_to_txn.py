@@ -1,6 +1,6 @@
-"""AddPartitionsToTxn (key 24): partitions become part of a transaction (KIP-98).
+"""AddPartitionsToTxn (key 24): add partitions to a transaction (KIP-98).
 
-v2 PRODUCER_FENCED, v3 flexible, v4 several transactions at once, from brokers only (KIP-890), v5 TRANSACTION_ABORTABLE.
+v2 adds PRODUCER_FENCED. v4 batches transactions and is only for brokers (KIP-890). v5 adds TRANSACTION_ABORTABLE.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ AddPartitionsToTxnTransaction = Group(
         Field("transactional_id", String),
         Field("producer_id", Int64),
         Field("producer_epoch", Int16),
-        Field("verify_only", Bool),  # only ask whether the partitions are part of it
+        Field("verify_only", Bool),  # only check that the partitions are in the transaction
         Field("topics", Array(AddPartitionsToTxnTopic)),
     ],
 )
@@ -37,7 +37,6 @@ AddPartitionsToTxnRequest = Message(
         Field("v3_and_below_producer_id", Int64, "0-3"),
         Field("v3_and_below_producer_epoch", Int16, "0-3"),
         Field("v3_and_below_topics", Array(AddPartitionsToTxnTopic), "0-3"),
-        # several at once, from brokers (KIP-890)
         Field("transactions", Array(AddPartitionsToTxnTransaction), "4+"),
     ],
 )
@@ -73,7 +72,7 @@ AddPartitionsToTxnResponse = Message(
     versions="0-5",
     flexible="3+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results_by_topic_v3_and_below", Array(AddPartitionsToTxnTopicResult), "0-3"),
         Field("error_code", Int16, "4+"),
         Field("results_by_transaction", Array(AddPartitionsToTxnResult), "4+"),

@@ -1,7 +1,4 @@
-"""AddRaftVoter (key 80): one more voter in the KRaft quorum (KIP-853).
-
-v1 may answer before the change is committed (KIP-1186).
-"""
+"""AddRaftVoter (key 80): add a voter to the KRaft quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -26,9 +23,9 @@ AddRaftVoterRequest = Message(
         Field("cluster_id", String, nullable="0+"),  # checked if set
         Field("timeout_ms", Int32),
         Field("voter_id", Int32),
-        Field("voter_directory_id", Uuid),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid),  # KIP-853
         Field("listeners", Array(Listener)),
-        # answer when the change is committed, else when it is written (KIP-1186)
+        # false: respond once the change is written (KIP-1186)
         Field("ack_when_committed", Bool, "1+", default=True),
     ],
 )
@@ -40,7 +37,7 @@ AddRaftVoterResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
     ],

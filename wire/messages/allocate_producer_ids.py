@@ -1,4 +1,4 @@
-"""AllocateProducerIds (key 67): a broker asks the controller for a block of producer ids (KIP-730)."""
+"""AllocateProducerIds (key 67): get a block of producer IDs from the controller (KIP-730)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ AllocateProducerIdsRequest = Message(
     flexible="0+",
     fields=[
         Field("broker_id", Int32),
-        Field("broker_epoch", Int64, default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, default=-1),  # -1: unchecked
     ],
 )
 
@@ -23,9 +23,9 @@ AllocateProducerIdsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
-        Field("producer_id_start", Int64),  # first of the block
-        Field("producer_id_len", Int32),  # size of the block
+        Field("producer_id_start", Int64),
+        Field("producer_id_len", Int32),
     ],
 )

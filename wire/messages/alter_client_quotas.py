@@ -1,7 +1,4 @@
-"""AlterClientQuotas (key 49): set and remove quotas of users, clients and addresses (KIP-546).
-
-v1 is flexible.
-"""
+"""AlterClientQuotas (key 49): set or remove quotas of users, clients and IP addresses (KIP-546)."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ EntityData = Group(
     "EntityData",
     [
         Field("entity_type", String),  # user, client-id or ip
-        Field("entity_name", String, nullable="0+"),  # null: the default of that type
+        Field("entity_name", String, nullable="0+"),  # null: the type's default entity
     ],
 )
 
@@ -19,7 +16,7 @@ OpData = Group(
     "OpData",
     [
         Field("key", String),
-        Field("value", Float64),  # the quota; ignored in a removal
+        Field("value", Float64),  # ignored for a removal
         Field("remove", Bool),
     ],
 )
@@ -40,7 +37,7 @@ AlterClientQuotasRequest = Message(
     flexible="1+",
     fields=[
         Field("entries", Array(RequestEntryData)),
-        Field("validate_only", Bool),  # check, but change nothing
+        Field("validate_only", Bool),
     ],
 )
 
@@ -60,7 +57,7 @@ AlterClientQuotasResponse = Message(
     versions="0-1",
     flexible="1+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("entries", Array(ResponseEntryData)),
     ],
 )

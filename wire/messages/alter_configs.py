@@ -1,7 +1,4 @@
-"""AlterConfigs (key 33): set all settings of a resource at once: what is not named is removed (KIP-133).
-
-v2 is flexible.
-"""
+"""AlterConfigs (key 33): replace a resource's whole configuration, removing omitted settings (KIP-133)."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ AlterConfigsResource = Group(
     [
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
         Field("configs", Array(AlterableConfig)),
     ],
 )
@@ -33,7 +30,7 @@ AlterConfigsRequest = Message(
     flexible="2+",
     fields=[
         Field("resources", Array(AlterConfigsResource)),
-        Field("validate_only", Bool),  # check, but change nothing
+        Field("validate_only", Bool),
     ],
 )
 
@@ -44,7 +41,7 @@ AlterConfigsResourceResponse = Group(
         Field("error_message", String, nullable="0+"),
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
     ],
 )
 
@@ -55,7 +52,7 @@ AlterConfigsResponse = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("responses", Array(AlterConfigsResourceResponse)),
     ],
 )

@@ -1,7 +1,4 @@
-"""AlterPartition (key 56): a leader tells the controller its new in-sync replicas (KIP-497).
-
-v1 leader recovery state (KIP-704), v2 topic ids, v3 broker epochs of the replicas (KIP-903).
-"""
+"""AlterPartition (key 56): propose a new ISR to the controller (KIP-497)."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ BrokerState = Group(
     "BrokerState",
     [
         Field("broker_id", Int32),
-        Field("broker_epoch", Int64, default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, default=-1),  # -1: unchecked
     ],
 )
 
@@ -20,11 +17,11 @@ RequestPartitionData = Group(
     [
         Field("partition_index", Int32),
         Field("leader_epoch", Int32),
-        Field("new_isr", Array(Int32), "0-2"),  # broker ids
-        # the in-sync replicas and their registrations (KIP-903)
+        Field("new_isr", Array(Int32), "0-2"),
+        # KIP-903
         Field("new_isr_with_epochs", Array(BrokerState), "3+"),
-        Field("leader_recovery_state", Int8, "1+"),  # 0: recovered, 1: unclean, the log may differ (KIP-704)
-        Field("partition_epoch", Int32),  # zkVersion of the state's znode, or KRaft's counter
+        Field("leader_recovery_state", Int8, "1+"),  # 0: recovered, 1: recovering (KIP-704)
+        Field("partition_epoch", Int32),  # with ZooKeeper: the state znode's version
     ],
 )
 
@@ -45,7 +42,7 @@ AlterPartitionRequest = Message(
     flexible="0+",
     fields=[
         Field("broker_id", Int32),
-        Field("broker_epoch", Int64, default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, default=-1),  # -1: unchecked
         Field("topics", Array(RequestTopicData)),
     ],
 )
@@ -58,8 +55,8 @@ ResponsePartitionData = Group(
         Field("leader_id", Int32),
         Field("leader_epoch", Int32),
         Field("isr", Array(Int32)),
-        Field("leader_recovery_state", Int8, "1+"),  # 0: recovered, 1: unclean, the log may differ (KIP-704)
-        Field("partition_epoch", Int32),  # zkVersion of the state's znode, or KRaft's counter
+        Field("leader_recovery_state", Int8, "1+"),  # 0: recovered, 1: recovering (KIP-704)
+        Field("partition_epoch", Int32),  # with ZooKeeper: the state znode's version
     ],
 )
 
@@ -79,7 +76,7 @@ AlterPartitionResponse = Message(
     versions="0-3",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("topics", Array(ResponseTopicData)),
     ],

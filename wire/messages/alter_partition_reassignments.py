@@ -1,7 +1,4 @@
-"""AlterPartitionReassignments (key 45): move partitions to other brokers, or cancel that (KIP-455).
-
-v1 may forbid that the replication factor changes (KIP-860).
-"""
+"""AlterPartitionReassignments (key 45): start or cancel partition reassignments (KIP-455)."""
 
 from __future__ import annotations
 
@@ -60,8 +57,8 @@ AlterPartitionReassignmentsResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
-        Field("allow_replication_factor_change", Bool, "1+", default=True),  # as asked
+        Field("throttle_time_ms", Int32),
+        Field("allow_replication_factor_change", Bool, "1+", default=True),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
         Field("responses", Array(ReassignableTopicResponse)),

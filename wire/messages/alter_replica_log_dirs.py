@@ -1,7 +1,4 @@
-"""AlterReplicaLogDirs (key 34): move replicas between log directories of a broker (KIP-113).
-
-v2 is flexible.
-"""
+"""AlterReplicaLogDirs (key 34): move replicas between a broker's log directories (KIP-113)."""
 
 from __future__ import annotations
 
@@ -57,7 +54,7 @@ AlterReplicaLogDirsResponse = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(AlterReplicaLogDirTopicResult)),
     ],
 )

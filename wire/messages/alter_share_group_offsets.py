@@ -8,7 +8,7 @@ AlterShareGroupOffsetsRequestPartition = Group(
     "AlterShareGroupOffsetsRequestPartition",
     [
         Field("partition_index", Int32),
-        Field("start_offset", Int64),  # where consumption goes on
+        Field("start_offset", Int64),
     ],
 )
 
@@ -57,7 +57,7 @@ AlterShareGroupOffsetsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
         Field("responses", Array(AlterShareGroupOffsetsResponseTopic)),

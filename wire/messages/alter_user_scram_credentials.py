@@ -1,4 +1,4 @@
-"""AlterUserScramCredentials (key 51): set and remove SCRAM credentials (KIP-554)."""
+"""AlterUserScramCredentials (key 51): set or remove SCRAM credentials (KIP-554)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ScramCredentialUpsertion = Group(
         Field("mechanism", Int8),  # 1: SCRAM-SHA-256, 2: SCRAM-SHA-512
         Field("iterations", Int32),
         Field("salt", Bytes),
-        Field("salted_password", Bytes),  # the broker derives its keys from it and never sees the password
+        Field("salted_password", Bytes),  # the broker never sees the plain password
     ],
 )
 
@@ -51,7 +51,7 @@ AlterUserScramCredentialsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(AlterUserScramCredentialsResult)),
     ],
 )

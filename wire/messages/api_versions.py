@@ -1,8 +1,7 @@
-"""ApiVersions (key 18): what this broker serves.
+"""ApiVersions (key 18): list the API versions that the broker supports.
 
-v3 is flexible and names the client's software (KIP-511), and features (KIP-584); v4 allows feature level 0 (KIP-1022); v5
-names the broker that the client wants to reach (KIP-1242). The answer's header is version 0 always: who asks does not yet
-know what the broker can (KIP-511).
+v3 adds the client's software name (KIP-511) and features (KIP-584). v5 names the intended broker (KIP-1242). The
+response always has header v0.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ ApiVersionsRequest = Message(
     fields=[
         Field("client_software_name", String, "3+"),
         Field("client_software_version", String, "3+"),
-        # the broker that the client believes to talk to; null and -1: any
+        # the intended broker; null and -1: any
         Field("cluster_id", String, "5+", nullable="5+", default=None),
         Field("node_id", Int32, "5+", default=-1),
     ],
@@ -59,8 +58,8 @@ ApiVersionsResponse = Message(
     flexible="3+",
     fields=[
         Field("error_code", Int16),
-        Field("api_keys", Array(ApiVersion)),  # what is served, ascending
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("api_keys", Array(ApiVersion)),  # sorted by key
+        Field("throttle_time_ms", Int32, "1+"),
         Field("supported_features", Array(SupportedFeatureKey), "3+", tag=0),
         Field("finalized_features_epoch", Int64, "3+", tag=1, default=-1),  # -1: unknown (KIP-584)
         Field("finalized_features", Array(FinalizedFeatureKey), "3+", tag=2),

@@ -1,4 +1,4 @@
-"""AssignReplicasToDirs (key 73): a broker says which log directory holds which replica (KIP-858)."""
+"""AssignReplicasToDirs (key 73): report which log directory holds each replica (KIP-858)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ RequestTopicData = Group(
 RequestDirectoryData = Group(
     "DirectoryData",
     [
-        Field("id", Uuid),  # of the log directory, from its meta.properties
+        Field("id", Uuid),  # directory.id in meta.properties
         Field("topics", Array(RequestTopicData)),
     ],
 )
@@ -35,7 +35,7 @@ AssignReplicasToDirsRequest = Message(
     flexible="0+",
     fields=[
         Field("broker_id", Int32),
-        Field("broker_epoch", Int64, default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, default=-1),  # -1: unchecked
         Field("directories", Array(RequestDirectoryData)),
     ],
 )
@@ -59,7 +59,7 @@ ResponseTopicData = Group(
 ResponseDirectoryData = Group(
     "DirectoryData",
     [
-        Field("id", Uuid),  # of the log directory, from its meta.properties
+        Field("id", Uuid),  # directory.id in meta.properties
         Field("topics", Array(ResponseTopicData)),
     ],
 )
@@ -71,7 +71,7 @@ AssignReplicasToDirsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("directories", Array(ResponseDirectoryData)),
     ],

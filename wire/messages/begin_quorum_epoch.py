@@ -1,6 +1,6 @@
-"""BeginQuorumEpoch (key 53): a new KRaft leader announces itself to the voters (KIP-595).
+"""BeginQuorumEpoch (key 53): announce a new KRaft leader to the voters (KIP-595).
 
-v1 directory ids and endpoints (KIP-853).
+v1 adds directory IDs and endpoints (KIP-853).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ RequestPartitionData = Group(
     "PartitionData",
     [
         Field("partition_index", Int32),
-        Field("voter_directory_id", Uuid, "1+"),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid, "1+"),  # KIP-853
         Field("leader_id", Int32),
         Field("leader_epoch", Int32),
     ],

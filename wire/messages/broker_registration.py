@@ -1,7 +1,6 @@
-"""BrokerRegistration (key 62): a broker registers with the KRaft controller (KIP-631).
+"""BrokerRegistration (key 62): register a broker with the KRaft controller (KIP-631).
 
-v1 migration from ZooKeeper (KIP-866), v2 log directories (KIP-858), v3 the previous epoch (KIP-966), v4 features whose
-lowest version is 0 (KIP-1022).
+v4 allows features whose minimum version is 0 (KIP-1022).
 """
 
 from __future__ import annotations
@@ -36,13 +35,13 @@ BrokerRegistrationRequest = Message(
     fields=[
         Field("broker_id", Int32),
         Field("cluster_id", String),
-        Field("incarnation_id", Uuid),  # new with each start of the process
+        Field("incarnation_id", Uuid),  # changes with each process start
         Field("listeners", Array(Listener)),
         Field("features", Array(Feature)),
-        Field("rack", String, nullable="0+"),  # broker.rack
+        Field("rack", String, nullable="0+"),
         Field("is_migrating_zk_broker", Bool, "1+"),  # KIP-866
-        Field("log_dirs", Array(Uuid), "2+"),  # ids of the log directories (KIP-858)
-        # of the last clean shutdown; -1: unknown (KIP-966)
+        Field("log_dirs", Array(Uuid), "2+"),  # KIP-858
+        # the epoch at the last clean shutdown; -1: unknown (KIP-966)
         Field("previous_broker_epoch", Int64, "3+", default=-1),
     ],
 )
@@ -54,8 +53,8 @@ BrokerRegistrationResponse = Message(
     versions="0-4",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
-        Field("broker_epoch", Int64, default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, default=-1),  # -1: none assigned
     ],
 )

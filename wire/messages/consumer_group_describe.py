@@ -1,7 +1,4 @@
-"""ConsumerGroupDescribe (key 69): state and members of consumer groups of the new protocol (KIP-848).
-
-v1 says which protocol a member speaks (KIP-1099).
-"""
+"""ConsumerGroupDescribe (key 69): describe groups that use the consumer protocol (KIP-848)."""
 
 from __future__ import annotations
 
@@ -47,7 +44,7 @@ Member = Group(
         Field("subscribed_topic_names", Array(String)),
         Field("subscribed_topic_regex", String, nullable="0+", default=None),  # RE2
         Field("assignment", Assignment),
-        Field("target_assignment", Assignment),  # where it is to get to
+        Field("target_assignment", Assignment),
         # 0: classic protocol, 1: consumer protocol, -1: unknown (KIP-1099)
         Field("member_type", Int8, "1+", default=-1),
     ],
@@ -57,14 +54,14 @@ DescribedGroup = Group(
     "DescribedGroup",
     [
         Field("error_code", Int16),
-        Field("error_message", String, nullable="0+", default=None),  # KIP-1043
+        Field("error_message", String, nullable="0+", default=None),
         Field("group_id", String),
-        Field("group_state", String),  # Empty, PreparingRebalance, CompletingRebalance, Stable, Dead
+        Field("group_state", String),  # Empty, Assigning, Reconciling, Stable, Dead
         Field("group_epoch", Int32),
         Field("assignment_epoch", Int32),
         Field("assignor_name", String),
         Field("members", Array(Member)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("authorized_operations", Int32, default=-(2**31)),
     ],
 )
@@ -76,7 +73,7 @@ ConsumerGroupDescribeResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("groups", Array(DescribedGroup)),
     ],
 )

@@ -1,6 +1,6 @@
-"""ControlledShutdown (key 7): a broker asks the ZooKeeper controller to take its leaderships away.
+"""ControlledShutdown (key 7): ask the ZooKeeper controller to move a broker's leaderships away.
 
-v0 has a request header without client id; v2 broker epochs (KIP-380), v3 flexible. Only brokers up to 3.9.
+v0 has no client ID in its header. v2 adds broker epochs (KIP-380). Removed in Kafka 4.0.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ ControlledShutdownRequest = Message(
     flexible="3+",
     fields=[
         Field("broker_id", Int32),
-        Field("broker_epoch", Int64, "2+", default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, "2+", default=-1),  # -1: unchecked
     ],
 )
 
@@ -35,6 +35,6 @@ ControlledShutdownResponse = Message(
     flexible="3+",
     fields=[
         Field("error_code", Int16),
-        Field("remaining_partitions", Array(RemainingPartition)),  # those that the broker still leads
+        Field("remaining_partitions", Array(RemainingPartition)),  # still led by the broker
     ],
 )

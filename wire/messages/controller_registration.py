@@ -1,4 +1,4 @@
-"""ControllerRegistration (key 70): a KRaft controller registers with the active one (KIP-919)."""
+"""ControllerRegistration (key 70): register a KRaft controller with the active controller (KIP-919)."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ ControllerRegistrationResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
     ],

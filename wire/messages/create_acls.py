@@ -1,6 +1,6 @@
-"""CreateAcls (key 30): grant or deny rights (KIP-140).
+"""CreateAcls (key 30): create ACLs (KIP-140).
 
-v1 pattern types (KIP-290), v2 flexible, v3 user resources (KIP-373).
+v3 adds user resources (KIP-373).
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from wire.schema import Array, Field, Group, Int8, Int16, Int32, Message, String
 AclCreation = Group(
     "AclCreation",
     [
-        # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
+        # ResourceType: 2 topic, 3 group, 4 cluster, 5 transactional ID, 6 token, 7 user
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),
         Field("resource_pattern_type", Int8, "1+", default=3),  # 3: literal, 4: prefixed (KIP-290)
         Field("principal", String),
         Field("host", String),
@@ -47,7 +47,7 @@ CreateAclsResponse = Message(
     versions="0-3",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(AclCreationResult)),
     ],
 )

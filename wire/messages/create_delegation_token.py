@@ -1,7 +1,4 @@
-"""CreateDelegationToken (key 38): a token that stands for a user (KIP-48).
-
-v2 flexible, v3 for another owner (KIP-373).
-"""
+"""CreateDelegationToken (key 38): create a token that authenticates as a user (KIP-48)."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ CreateDelegationTokenRequest = Message(
     versions="0-3",
     flexible="2+",
     fields=[
-        Field("owner_principal_type", String, "3+", nullable="0+"),  # null: who asks (KIP-373)
+        Field("owner_principal_type", String, "3+", nullable="0+"),  # null: the requester (KIP-373)
         Field("owner_principal_name", String, "3+", nullable="0+"),
         Field("renewers", Array(CreatableRenewers)),
         Field("max_lifetime_ms", Int64),  # -1: the broker's limit
@@ -46,6 +43,6 @@ CreateDelegationTokenResponse = Message(
         Field("max_timestamp_ms", Int64),
         Field("token_id", String),
         Field("hmac", Bytes),  # the token's secret
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
     ],
 )

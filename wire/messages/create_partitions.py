@@ -1,6 +1,6 @@
-"""CreatePartitions (key 37): give topics more partitions (KIP-195).
+"""CreatePartitions (key 37): add partitions to topics (KIP-195).
 
-v2 flexible, v3 quotas (KIP-599).
+v3 adds mutation quotas (KIP-599).
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ CreatePartitionsTopic = Group(
     "CreatePartitionsTopic",
     [
         Field("name", String),
-        Field("count", Int32),  # partitions in all, not new ones
-        # of the new partitions; null: the cluster decides
+        Field("count", Int32),  # the new total
+        # for the new partitions; null: automatic
         Field("assignments", Array(CreatePartitionsAssignment), nullable="0+"),
     ],
 )
@@ -33,7 +33,7 @@ CreatePartitionsRequest = Message(
     fields=[
         Field("topics", Array(CreatePartitionsTopic)),
         Field("timeout_ms", Int32),
-        Field("validate_only", Bool),  # check, but change nothing
+        Field("validate_only", Bool),
     ],
 )
 
@@ -53,7 +53,7 @@ CreatePartitionsResponse = Message(
     versions="0-3",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(CreatePartitionsTopicResult)),
     ],
 )

@@ -1,7 +1,6 @@
-"""CreateTopics (key 19): make topics.
+"""CreateTopics (key 19): create topics.
 
-v1 validate_only and messages, v4 defaults of the broker (KIP-464), v5 flexible and what was made (KIP-525), v6 quotas
-(KIP-599), v7 topic ids (KIP-516).
+v4 allows broker defaults (KIP-464). v6 adds mutation quotas (KIP-599).
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ CreatableTopic = Group(
     "CreatableTopic",
     [
         Field("name", String),
-        Field("num_partitions", Int32),  # -1: the broker's default (KIP-464) or by assignments
-        Field("replication_factor", Int16),  # -1: the broker's default (KIP-464) or by assignments
-        # which brokers hold which partition; empty: the cluster decides
+        Field("num_partitions", Int32),  # -1: the default, or implied by assignments
+        Field("replication_factor", Int16),  # -1: the default, or implied by assignments
+        # empty: automatic
         Field("assignments", Array(CreatableReplicaAssignment)),
         Field("configs", Array(CreatableTopicConfig)),
     ],
@@ -44,9 +43,8 @@ CreateTopicsRequest = Message(
     flexible="5+",
     fields=[
         Field("topics", Array(CreatableTopic)),
-        # how long to wait until the topics are there
         Field("timeout_ms", Int32, default=60000, kafka="timeoutMs"),
-        Field("validate_only", Bool, "1+", kafka="validateOnly"),  # check, but change nothing
+        Field("validate_only", Bool, "1+", kafka="validateOnly"),
     ],
 )
 
@@ -56,9 +54,9 @@ CreatableTopicConfigs = Group(
         Field("name", String),
         Field("value", String, nullable="0+"),
         Field("read_only", Bool),
-        # ConfigSource: 1 topic, 2 broker, 3 default of brokers, 4 static, 5 built-in default
+        # ConfigSource: 1 topic, 2 broker, 3 cluster-wide, 4 static, 5 built-in default
         Field("config_source", Int8, default=-1),
-        Field("is_sensitive", Bool),  # passwords: the value is then null
+        Field("is_sensitive", Bool),  # if true, the value is null
     ],
 )
 
@@ -72,7 +70,7 @@ CreatableTopicResult = Group(
         Field("topic_config_error_code", Int16, "5+", tag=0),  # why configs is null (KIP-525)
         Field("num_partitions", Int32, "5+", default=-1),  # KIP-525
         Field("replication_factor", Int16, "5+", default=-1),
-        # all that the topic has (KIP-525)
+        # the topic's full configuration (KIP-525)
         Field("configs", Array(CreatableTopicConfigs), "5+", nullable="0+"),
     ],
 )
@@ -84,7 +82,7 @@ CreateTopicsResponse = Message(
     versions="0-7",
     flexible="5+",
     fields=[
-        Field("throttle_time_ms", Int32, "2+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "2+"),
         Field("topics", Array(CreatableTopicResult)),
     ],
 )

@@ -1,6 +1,6 @@
-"""DeleteGroups (key 42): remove groups that have no members (KIP-229).
+"""DeleteGroups (key 42): delete empty groups (KIP-229).
 
-v2 is flexible, v3 says why a group was not deleted (KIP-1331).
+v3 adds error messages (KIP-1331).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ DeleteGroupsResponse = Message(
     versions="0-3",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(DeletableGroupResult)),
     ],
 )

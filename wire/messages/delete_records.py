@@ -1,7 +1,4 @@
-"""DeleteRecords (key 21): move the log start of partitions forward (KIP-107).
-
-v2 is flexible.
-"""
+"""DeleteRecords (key 21): advance the log start offset of partitions (KIP-107)."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ DeleteRecordsPartition = Group(
     "DeleteRecordsPartition",
     [
         Field("partition_index", Int32),
-        Field("offset", Int64),  # the new log start; -1: the high watermark
+        Field("offset", Int64),  # -1: the high watermark
     ],
 )
 
@@ -39,7 +36,7 @@ DeleteRecordsPartitionResult = Group(
     "DeleteRecordsPartitionResult",
     [
         Field("partition_index", Int32),
-        Field("low_watermark", Int64),  # the log start now; -1 with an error
+        Field("low_watermark", Int64),  # the new log start offset; -1 on error
         Field("error_code", Int16),
     ],
 )
@@ -59,7 +56,7 @@ DeleteRecordsResponse = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("topics", Array(DeleteRecordsTopicResult)),
     ],
 )

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets (key 92): a share group forgets topics (KIP-932)."""
+"""DeleteShareGroupOffsets (key 92): delete a share group's offsets for topics (KIP-932)."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ DeleteShareGroupOffsetsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
         Field("responses", Array(DeleteShareGroupOffsetsResponseTopic)),

@@ -1,4 +1,4 @@
-"""DeleteShareGroupState (key 86): the share coordinator forgets partitions (KIP-932)."""
+"""DeleteShareGroupState (key 86): delete share partition state from the share coordinator (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""DeleteTopics (key 20): remove topics.
+"""DeleteTopics (key 20): delete topics.
 
-v3 TOPIC_DELETION_DISABLED, v4 flexible, v5 messages and quotas (KIP-599), v6 by topic id (KIP-516).
+v3 adds TOPIC_DELETION_DISABLED, and v5 mutation quotas (KIP-599).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from wire.schema import Array, Field, Group, Int16, Int32, Message, String, Uuid
 DeleteTopicState = Group(
     "DeleteTopicState",
     [
-        Field("name", String, nullable="0+", default=None),  # null: by id
+        Field("name", String, nullable="0+", default=None),  # null: use the ID
         Field("topic_id", Uuid),  # KIP-516
     ],
 )
@@ -31,7 +31,7 @@ DeleteTopicsRequest = Message(
 DeletableTopicResult = Group(
     "DeletableTopicResult",
     [
-        Field("name", String, nullable="6+"),  # null: asked by an id that is unknown
+        Field("name", String, nullable="6+"),  # null: the requested ID is unknown
         Field("topic_id", Uuid, "6+"),
         Field("error_code", Int16),
         Field("error_message", String, "5+", nullable="0+", default=None),
@@ -45,7 +45,7 @@ DeleteTopicsResponse = Message(
     versions="0-6",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("responses", Array(DeletableTopicResult)),
     ],
 )

@@ -1,7 +1,4 @@
-"""DescribeClientQuotas (key 48): quotas that match (KIP-546).
-
-v1 is flexible.
-"""
+"""DescribeClientQuotas (key 48): list the quotas that match a filter (KIP-546)."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ ComponentData = Group(
     "ComponentData",
     [
         Field("entity_type", String),
-        Field("match_type", Int8),  # 0: exactly `match`, 1: the default, 2: any named
+        Field("match_type", Int8),  # 0: exact name, 1: the default entity, 2: any name
         Field("match", String, nullable="0+"),
     ],
 )
@@ -24,7 +21,7 @@ DescribeClientQuotasRequest = Message(
     flexible="1+",
     fields=[
         Field("components", Array(ComponentData)),
-        Field("strict", Bool),  # no entities of further types
+        Field("strict", Bool),  # exclude entities that also have other types
     ],
 )
 
@@ -32,7 +29,7 @@ EntityData = Group(
     "EntityData",
     [
         Field("entity_type", String),  # user, client-id or ip
-        Field("entity_name", String, nullable="0+"),  # null: the default of that type
+        Field("entity_name", String, nullable="0+"),  # null: the type's default entity
     ],
 )
 
@@ -59,9 +56,9 @@ DescribeClientQuotasResponse = Message(
     versions="0-1",
     flexible="1+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
-        Field("entries", Array(EntryData), nullable="0+"),  # null with an error
+        Field("entries", Array(EntryData), nullable="0+"),  # null on error
     ],
 )

@@ -1,7 +1,4 @@
-"""DescribeCluster (key 60): brokers and controller of the cluster (KIP-700).
-
-v1 brokers or controllers (KIP-919), v2 fenced brokers (KIP-1073).
-"""
+"""DescribeCluster (key 60): list the brokers and the controller (KIP-700)."""
 
 from __future__ import annotations
 
@@ -26,7 +23,7 @@ DescribeClusterBroker = Group(
         Field("broker_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, nullable="0+", default=None),  # broker.rack
+        Field("rack", String, nullable="0+", default=None),
         Field("is_fenced", Bool, "2+"),
     ],
 )
@@ -38,14 +35,14 @@ DescribeClusterResponse = Message(
     versions="0-2",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
         Field("endpoint_type", Int8, "1+", default=1),  # 1: brokers, 2: controllers (KIP-919)
         Field("cluster_id", String),
         Field("controller_id", Int32, default=-1),
         Field("brokers", Array(DescribeClusterBroker)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("cluster_authorized_operations", Int32, default=-(2**31)),
     ],
 )

@@ -1,7 +1,4 @@
-"""DescribeConfigs (key 32): settings of topics, brokers and others (KIP-133).
-
-v1 sources and synonyms (KIP-226), v3 types and documentation (KIP-569), v4 flexible.
-"""
+"""DescribeConfigs (key 32): describe the configuration of topics, brokers and other resources (KIP-133)."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ DescribeConfigsResource = Group(
     [
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
         Field("configuration_keys", Array(String), nullable="0+"),  # null: all
     ],
 )
@@ -46,10 +43,10 @@ DescribeConfigsResourceResult = Group(
         Field("value", String, nullable="0+"),
         Field("read_only", Bool),  # cannot be changed while the broker runs
         Field("is_default", Bool, "0"),
-        # ConfigSource: 1 topic, 2 broker, 3 default of brokers, 4 static, 5 built-in default
+        # ConfigSource: 1 topic, 2 broker, 3 cluster-wide, 4 static, 5 built-in default
         Field("config_source", Int8, "1+", default=-1),
-        Field("is_sensitive", Bool),  # passwords: the value is then null
-        # where the value comes from, the strongest first (KIP-226)
+        Field("is_sensitive", Bool),  # if true, the value is null
+        # in order of precedence (KIP-226)
         Field("synonyms", Array(DescribeConfigsSynonym), "1+"),
         # ConfigType: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password
         Field("config_type", Int8, "3+"),
@@ -64,7 +61,7 @@ DescribeConfigsResult = Group(
         Field("error_message", String, nullable="0+"),
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
         Field("configs", Array(DescribeConfigsResourceResult)),
     ],
 )
@@ -76,7 +73,7 @@ DescribeConfigsResponse = Message(
     versions="0-4",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("results", Array(DescribeConfigsResult)),
     ],
 )

@@ -1,6 +1,6 @@
-"""DescribeDelegationToken (key 41): tokens of owners (KIP-48).
+"""DescribeDelegationToken (key 41): list tokens by owner (KIP-48).
 
-v2 flexible, v3 who asked for it (KIP-373).
+v3 adds the token's requester (KIP-373).
 """
 
 from __future__ import annotations
@@ -59,6 +59,6 @@ DescribeDelegationTokenResponse = Message(
     fields=[
         Field("error_code", Int16),
         Field("tokens", Array(DescribedDelegationToken)),
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
     ],
 )

@@ -1,7 +1,6 @@
-"""DescribeGroups (key 15): state and members of classic groups.
+"""DescribeGroups (key 15): describe classic groups.
 
-v3 authorized operations (KIP-430), v4 static members (KIP-345), v5 flexible, v6 GROUP_ID_NOT_FOUND and why
-(KIP-1043).
+v6 adds GROUP_ID_NOT_FOUND (KIP-1043).
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ DescribedGroup = Group(
         Field("protocol_type", String),
         Field("protocol_data", String),  # the assignor, if Stable
         Field("members", Array(DescribedGroupMember)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("authorized_operations", Int32, "3+", default=-(2**31)),
     ],
 )
@@ -54,7 +53,7 @@ DescribeGroupsResponse = Message(
     versions="0-6",
     flexible="5+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("groups", Array(DescribedGroup)),
     ],
 )

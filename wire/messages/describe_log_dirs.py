@@ -1,7 +1,4 @@
-"""DescribeLogDirs (key 35): log directories and the size of their partitions (KIP-113).
-
-v2 flexible, v3 a code for all, v4 size of the volume (KIP-827), v5 cordoned directories (KIP-1066).
-"""
+"""DescribeLogDirs (key 35): list log directories and the sizes of their partitions (KIP-113)."""
 
 from __future__ import annotations
 
@@ -31,8 +28,8 @@ DescribeLogDirsPartition = Group(
     [
         Field("partition_index", Int32),
         Field("partition_size", Int64),
-        Field("offset_lag", Int64),  # behind the high watermark, or of a future log behind the current one
-        Field("is_future_key", Bool),  # it is being moved here from another directory
+        Field("offset_lag", Int64),  # relative to the high watermark, or for a future log to the current log
+        Field("is_future_key", Bool),  # the replica is being moved to this directory
     ],
 )
 
@@ -50,7 +47,7 @@ DescribeLogDirsResult = Group(
         Field("error_code", Int16),
         Field("log_dir", String),
         Field("topics", Array(DescribeLogDirsTopic)),
-        Field("total_bytes", Int64, "4+", default=-1),  # of the volume; -1: unknown (KIP-827)
+        Field("total_bytes", Int64, "4+", default=-1),  # the volume's size; -1: unknown (KIP-827)
         Field("usable_bytes", Int64, "4+", default=-1),
         Field("is_cordoned", Bool, "5+"),  # KIP-1066
     ],
@@ -63,7 +60,7 @@ DescribeLogDirsResponse = Message(
     versions="0-5",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16, "3+"),
         Field("results", Array(DescribeLogDirsResult)),
     ],

@@ -1,4 +1,4 @@
-"""DescribeProducers (key 61): producers that wrote into partitions lately (KIP-664)."""
+"""DescribeProducers (key 61): list the active producers of partitions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ DescribeProducersResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("topics", Array(TopicResponse)),
     ],
 )

@@ -1,7 +1,4 @@
-"""DescribeQuorum (key 55): voters and observers of the KRaft quorum (KIP-595).
-
-v1 times (KIP-836), v2 directory ids, addresses and messages (KIP-853).
-"""
+"""DescribeQuorum (key 55): list the voters and observers of the KRaft quorum (KIP-595)."""
 
 from __future__ import annotations
 
@@ -36,8 +33,8 @@ DescribeQuorumRequest = Message(
 ReplicaState = Group(
     "ReplicaState",
     [
-        Field("replica_id", Int32),  # -1: a consumer
-        Field("replica_directory_id", Uuid, "2+"),  # log directory of the replica (KIP-853)
+        Field("replica_id", Int32),
+        Field("replica_directory_id", Uuid, "2+"),  # KIP-853
         Field("log_end_offset", Int64),
         Field("last_fetch_timestamp", Int64, "1+", default=-1),  # ms; -1: unknown (KIP-836)
         Field("last_caught_up_timestamp", Int64, "1+", default=-1),  # ms; -1: unknown (KIP-836)

@@ -1,7 +1,4 @@
-"""DescribeShareGroupOffsets (key 90): start offsets of share groups (KIP-932).
-
-v1 the lag (KIP-1226).
-"""
+"""DescribeShareGroupOffsets (key 90): list the start offsets of share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -40,7 +37,7 @@ DescribeShareGroupOffsetsResponsePartition = Group(
         Field("partition_index", Int32),
         Field("start_offset", Int64),
         Field("leader_epoch", Int32),
-        Field("lag", Int64, "1+", default=-1),  # records to be consumed; -1: unknown (KIP-1226)
+        Field("lag", Int64, "1+", default=-1),  # -1: unknown (KIP-1226)
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
     ],
@@ -72,7 +69,7 @@ DescribeShareGroupOffsetsResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("groups", Array(DescribeShareGroupOffsetsResponseGroup)),
     ],
 )

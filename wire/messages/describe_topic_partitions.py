@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions (key 75): topics and partitions page by page, with eligible leaders (KIP-966)."""
+"""DescribeTopicPartitions (key 75): describe topics and partitions, with pagination (KIP-966)."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ DescribeTopicPartitionsRequest = Message(
     flexible="0+",
     fields=[
         Field("topics", Array(TopicRequest)),  # empty: all
-        # partitions in one answer, also bounded by the broker
+        # the broker applies its own limit too
         Field("response_partition_limit", Int32, default=2000),
-        Field("cursor", Cursor, nullable="0+", default=None),  # where to go on; null: from the start
+        Field("cursor", Cursor, nullable="0+", default=None),  # null: the first page
     ],
 )
 
@@ -42,7 +42,7 @@ DescribeTopicPartitionsResponsePartition = Group(
         Field("leader_epoch", Int32, default=-1),
         Field("replica_nodes", Array(Int32)),
         Field("isr_nodes", Array(Int32)),
-        # out of sync, yet complete (KIP-966)
+        # not in the ISR, but have all committed records (KIP-966)
         Field("eligible_leader_replicas", Array(Int32), nullable="0+", default=None),
         Field("last_known_elr", Array(Int32), nullable="0+", default=None),  # KIP-966
         Field("offline_replicas", Array(Int32)),
@@ -57,7 +57,7 @@ DescribeTopicPartitionsResponseTopic = Group(
         Field("topic_id", Uuid),
         Field("is_internal", Bool),
         Field("partitions", Array(DescribeTopicPartitionsResponsePartition)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("topic_authorized_operations", Int32, default=-(2**31)),
     ],
 )
@@ -69,8 +69,8 @@ DescribeTopicPartitionsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("topics", Array(DescribeTopicPartitionsResponseTopic)),
-        Field("next_cursor", Cursor, nullable="0+", default=None),  # null: that was all
+        Field("next_cursor", Cursor, nullable="0+", default=None),  # null: the last page
     ],
 )

@@ -1,4 +1,4 @@
-"""DescribeTransactions (key 65): state of transactional ids (KIP-664)."""
+"""DescribeTransactions (key 65): describe the state of transactional IDs (KIP-664)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ DescribeTransactionsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("transaction_states", Array(TransactionState)),
     ],
 )

@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials (key 50): which SCRAM credentials users have (KIP-554)."""
+"""DescribeUserScramCredentials (key 50): list the SCRAM credentials of users (KIP-554)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ DescribeUserScramCredentialsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
         Field("results", Array(DescribeUserScramCredentialsResult)),

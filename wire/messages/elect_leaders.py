@@ -1,7 +1,4 @@
-"""ElectLeaders (key 43): elect the preferred or any live replica as leader (KIP-183).
-
-v1 says which kind of election (KIP-460), v2 is flexible.
-"""
+"""ElectLeaders (key 43): start preferred or unclean leader elections (KIP-183)."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ ElectLeadersRequest = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        # 0: the preferred replica, 1: any live one, even if out of sync (KIP-460)
+        # 0: preferred, 1: unclean (KIP-460)
         Field("election_type", Int8, "1+"),
         Field("topic_partitions", Array(TopicPartitions), nullable="0+"),  # null: all
         Field("timeout_ms", Int32, default=60000),
@@ -53,7 +50,7 @@ ElectLeadersResponse = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16, "1+"),
         Field("replica_election_results", Array(ReplicaElectionResult)),
     ],

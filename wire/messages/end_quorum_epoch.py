@@ -1,6 +1,6 @@
-"""EndQuorumEpoch (key 54): a KRaft leader steps down (KIP-595).
+"""EndQuorumEpoch (key 54): announce that a KRaft leader resigns (KIP-595).
 
-v1 candidates with directory ids, endpoints (KIP-853).
+v1 adds directory IDs and endpoints (KIP-853).
 """
 
 from __future__ import annotations

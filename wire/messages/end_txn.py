@@ -1,6 +1,6 @@
 """EndTxn (key 26): commit or abort a transaction (KIP-98).
 
-v2 PRODUCER_FENCED, v3 flexible, v4 TRANSACTION_ABORTABLE, v5 a new producer epoch with each transaction (KIP-890).
+v2 adds PRODUCER_FENCED, and v4 TRANSACTION_ABORTABLE. v5 bumps the epoch after each transaction (KIP-890).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ EndTxnRequest = Message(
         Field("transactional_id", String),
         Field("producer_id", Int64),
         Field("producer_epoch", Int16),
-        Field("committed", Bool),  # else aborted
+        Field("committed", Bool),  # false: abort
     ],
 )
 
@@ -28,7 +28,7 @@ EndTxnResponse = Message(
     versions="0-5",
     flexible="3+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("producer_id", Int64, "5+", default=-1),  # for the next transaction (KIP-890); -1: unchanged
         Field("producer_epoch", Int16, "5+", default=-1),

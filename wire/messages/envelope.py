@@ -1,4 +1,4 @@
-"""Envelope (key 58): a broker forwards a client's request to the controller (KIP-590)."""
+"""Envelope (key 58): forward a client's request from a broker to the controller (KIP-590)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ EnvelopeRequest = Message(
     flexible="0+",
     fields=[
         Field("request_data", Bytes),  # the forwarded request with its header
-        Field("request_principal", Bytes, nullable="0+"),  # DefaultPrincipalData with its version in front
+        Field("request_principal", Bytes, nullable="0+"),  # DefaultPrincipalData with a version prefix
         Field("client_host_address", Bytes),  # 4 or 16 bytes
     ],
 )

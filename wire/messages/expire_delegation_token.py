@@ -1,7 +1,4 @@
-"""ExpireDelegationToken (key 40): change when a token ends (KIP-48).
-
-v2 is flexible.
-"""
+"""ExpireDelegationToken (key 40): change a token's expiry time (KIP-48)."""
 
 from __future__ import annotations
 
@@ -28,6 +25,6 @@ ExpireDelegationTokenResponse = Message(
     fields=[
         Field("error_code", Int16),
         Field("expiry_timestamp_ms", Int64),
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
     ],
 )

@@ -1,9 +1,7 @@
-"""Fetch (key 1): record batches out of partitions, for consumers and followers.
+"""Fetch (key 1): read record batches, as a consumer or follower.
 
-v4 reads the record batches of KIP-98, v5 log start offsets (KIP-107), v7 fetch sessions (KIP-227), v9 leader epochs
-(KIP-320), v10 zstd (KIP-110), v11 reading from a near replica (KIP-392), v12 flexible, truncation on fetch (KIP-595), v13
-topic ids (KIP-516), v14 tiered storage (KIP-405), v15 the follower's broker epoch (KIP-903), v16 addresses of new leaders
-(KIP-951), v17 directory ids (KIP-853), v18 the follower's high watermark (KIP-1166).
+v4 introduces record batches (KIP-98). v10 allows zstd (KIP-110). v13 uses topic IDs (KIP-516). v14 supports tiered
+storage (KIP-405).
 """
 
 from __future__ import annotations
@@ -28,9 +26,9 @@ FetchPartition = Group(
         # leader epoch of the last record fetched; -1: none (KIP-595)
         Field("last_fetched_epoch", Int32, "12+", default=-1),
         Field("log_start_offset", Int64, "5+", default=-1),  # the follower's; -1: a consumer (KIP-107)
-        Field("partition_max_bytes", Int32),  # but at least one batch, if the partition is first with data
-        Field("replica_directory_id", Uuid, "17+", tag=0),  # log directory of the follower (KIP-853)
-        # that the follower knows; the default: unknown (KIP-1166)
+        Field("partition_max_bytes", Int32),  # the first partition with data returns at least one batch
+        Field("replica_directory_id", Uuid, "17+", tag=0),  # KIP-853
+        # as known to the follower; default: unknown (KIP-1166)
         Field("high_watermark", Int64, "18+", tag=1, default=2**63 - 1),
     ],
 )
@@ -61,19 +59,19 @@ FetchRequest = Message(
     flexible="12+",
     fields=[
         Field("cluster_id", String, "12+", nullable="0+", tag=0, default=None),  # checked if set (KIP-595)
-        Field("replica_id", Int32, "0-14", default=-1),  # -1: a consumer; else the follower's broker id
-        # the same since v15, with the broker epoch (KIP-903)
+        Field("replica_id", Int32, "0-14", default=-1),  # -1: a consumer; otherwise the follower's broker ID
+        # replaces replica_id (KIP-903)
         Field("replica_state", ReplicaState, "15+", tag=1),
         Field("max_wait_ms", Int32),  # how long to wait for min_bytes
         Field("min_bytes", Int32),
-        # of the whole answer, but at least one batch (KIP-74)
+        # for the whole response, which still includes at least one batch (KIP-74)
         Field("max_bytes", Int32, "3+", default=2**31 - 1),
         Field("isolation_level", Int8, "4+"),  # 0: read_uncommitted, 1: read_committed (KIP-98)
         Field("session_id", Int32, "7+"),  # 0: no session yet (KIP-227)
-        Field("session_epoch", Int32, "7+", default=-1),  # -1: no session, 0: start one, then counted up
+        Field("session_epoch", Int32, "7+", default=-1),  # -1: no session, 0: create one, then incremented
         Field("topics", Array(FetchTopic)),  # in a session: only what changed
-        Field("forgotten_topics_data", Array(ForgottenTopic), "7+"),  # what leaves the session
-        Field("rack_id", String, "11+"),  # the consumer's rack, for a replica nearby (KIP-392)
+        Field("forgotten_topics_data", Array(ForgottenTopic), "7+"),  # partitions to remove from the session
+        Field("rack_id", String, "11+"),  # for fetching from the closest replica (KIP-392)
     ],
 )
 
@@ -105,7 +103,7 @@ AbortedTransaction = Group(
     "AbortedTransaction",
     [
         Field("producer_id", Int64),
-        Field("first_offset", Int64),  # of the transaction
+        Field("first_offset", Int64),
     ],
 )
 
@@ -115,17 +113,17 @@ PartitionData = Group(
         Field("partition_index", Int32),
         Field("error_code", Int16),
         Field("high_watermark", Int64),  # -1: unknown
-        # no open transaction lies below; -1: unknown (KIP-98)
+        # -1: unknown (KIP-98)
         Field("last_stable_offset", Int64, "4+", default=-1),
         Field("log_start_offset", Int64, "5+", default=-1),
-        # where the reader's log must be cut (KIP-595)
+        # where the fetcher must truncate its log (KIP-595)
         Field("diverging_epoch", EpochEndOffset, "12+", tag=0),
-        Field("current_leader", LeaderIdAndEpoch, "12+", tag=1),  # whom to ask instead (KIP-595, KIP-951)
+        Field("current_leader", LeaderIdAndEpoch, "12+", tag=1),  # KIP-595, KIP-951
         Field("snapshot_id", SnapshotId, "12+", tag=2),  # read this snapshot first (KIP-630)
-        # of the range read; null if read_uncommitted
+        # within the fetched range; null for read_uncommitted
         Field("aborted_transactions", Array(AbortedTransaction), "4+", nullable="0+"),
-        Field("preferred_read_replica", Int32, "11+", default=-1),  # -1: stay here (KIP-392)
-        Field("records", Records, nullable="0+"),  # whole batches, the last one may be cut off
+        Field("preferred_read_replica", Int32, "11+", default=-1),  # -1: keep using this broker (KIP-392)
+        Field("records", Records, nullable="0+"),  # the last batch may be truncated
     ],
 )
 
@@ -144,7 +142,7 @@ NodeEndpoint = Group(
         Field("node_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, nullable="0+", default=None),  # broker.rack
+        Field("rack", String, nullable="0+", default=None),
     ],
 )
 
@@ -155,11 +153,11 @@ FetchResponse = Message(
     versions="0-18",
     flexible="12+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("error_code", Int16, "7+"),
         Field("session_id", Int32, "7+"),  # 0: no session
         Field("responses", Array(FetchableTopicResponse)),
-        # addresses of the leaders named above (KIP-951)
+        # the endpoints of the leaders in current_leader (KIP-951)
         Field("node_endpoints", Array(NodeEndpoint), "16+", tag=0),
     ],
 )

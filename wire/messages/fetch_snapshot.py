@@ -1,7 +1,4 @@
-"""FetchSnapshot (key 59): a piece of a KRaft snapshot (KIP-630).
-
-v1 directory ids and endpoints (KIP-853).
-"""
+"""FetchSnapshot (key 59): read a part of a KRaft snapshot (KIP-630)."""
 
 from __future__ import annotations
 
@@ -21,8 +18,8 @@ RequestPartitionSnapshot = Group(
         Field("partition", Int32),
         Field("current_leader_epoch", Int32),
         Field("snapshot_id", SnapshotId),
-        Field("position", Int64),  # byte in the snapshot
-        Field("replica_directory_id", Uuid, "1+", tag=0),  # log directory of the replica (KIP-853)
+        Field("position", Int64),  # in bytes
+        Field("replica_directory_id", Uuid, "1+", tag=0),  # KIP-853
     ],
 )
 
@@ -43,7 +40,7 @@ FetchSnapshotRequest = Message(
     fields=[
         Field("cluster_id", String, nullable="0+", tag=0, default=None),
         Field("replica_id", Int32, default=-1),
-        Field("max_bytes", Int32, default=2**31 - 1),  # of the whole answer
+        Field("max_bytes", Int32, default=2**31 - 1),  # for the whole response
         Field("topics", Array(RequestTopicSnapshot)),
     ],
 )
@@ -64,8 +61,8 @@ ResponsePartitionSnapshot = Group(
         Field("snapshot_id", SnapshotId),
         Field("current_leader", LeaderIdAndEpoch, tag=0),
         Field("size", Int64),
-        Field("position", Int64),  # byte in the snapshot
-        Field("unaligned_records", Records),  # a piece of the snapshot, batches may be cut anywhere
+        Field("position", Int64),  # in bytes
+        Field("unaligned_records", Records),  # not aligned to batch boundaries
     ],
 )
 
@@ -93,7 +90,7 @@ FetchSnapshotResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("topics", Array(ResponseTopicSnapshot)),
         Field("node_endpoints", Array(NodeEndpoint), "1+", tag=0),

@@ -1,4 +1,4 @@
-"""GetTelemetrySubscriptions (key 71): which metrics a client is to push (KIP-714)."""
+"""GetTelemetrySubscriptions (key 71): get the metrics that a client should push (KIP-714)."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ GetTelemetrySubscriptionsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("client_instance_id", Uuid),
         Field("subscription_id", Int32),
-        Field("accepted_compression_types", Array(Int8)),  # CompressionType, the preferred first
+        Field("accepted_compression_types", Array(Int8)),  # CompressionType, in order of preference
         Field("push_interval_ms", Int32),
         Field("telemetry_max_bytes", Int32),
-        Field("delta_temporality", Bool),  # counters as differences
+        Field("delta_temporality", Bool),  # report counters as deltas
         Field("requested_metrics", Array(String)),  # prefixes; empty: none, one empty string: all
     ],
 )

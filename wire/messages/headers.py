@@ -1,8 +1,4 @@
-"""Request and response headers, declared; `wire.headers` reads and writes them by hand.
-
-v0 of the request header is for ControlledShutdown v0 alone, v1 adds the client id, v2 tagged fields (KIP-482). The response
-header has tagged fields from v1.
-"""
+"""Declarations of the request and response headers. `wire.headers` explains their versions and has the fast codec."""
 
 from __future__ import annotations
 
@@ -18,7 +14,7 @@ RequestHeader = Message(
         Field("request_api_key", Int16),
         Field("request_api_version", Int16),
         Field("correlation_id", Int32),
-        # classic also in v2, so that it can be read before the version is judged
+        # never compact, so it is readable without knowing the API version
         Field("client_id", String, "1+", nullable="0+", flexible="none"),
     ],
 )

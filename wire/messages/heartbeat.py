@@ -1,7 +1,4 @@
-"""Heartbeat (key 12): a member of a classic group is alive.
-
-v3 static members (KIP-345), v4 flexible.
-"""
+"""Heartbeat (key 12): keep the session of a classic group member alive."""
 
 from __future__ import annotations
 
@@ -28,7 +25,7 @@ HeartbeatResponse = Message(
     versions="0-4",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("error_code", Int16),
     ],
 )

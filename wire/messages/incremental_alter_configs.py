@@ -1,7 +1,4 @@
-"""IncrementalAlterConfigs (key 44): change single settings of a resource (KIP-339).
-
-v1 is flexible.
-"""
+"""IncrementalAlterConfigs (key 44): change individual settings of a resource (KIP-339)."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ AlterableConfig = Group(
     [
         Field("name", String),
         Field("config_operation", Int8),  # 0: set, 1: delete, 2: append to a list, 3: subtract from it
-        Field("value", String, nullable="0+"),  # null: remove
+        Field("value", String, nullable="0+"),
     ],
 )
 
@@ -21,7 +18,7 @@ AlterConfigsResource = Group(
     [
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
         Field("configs", Array(AlterableConfig)),
     ],
 )
@@ -34,7 +31,7 @@ IncrementalAlterConfigsRequest = Message(
     flexible="1+",
     fields=[
         Field("resources", Array(AlterConfigsResource)),
-        Field("validate_only", Bool),  # check, but change nothing
+        Field("validate_only", Bool),
     ],
 )
 
@@ -45,7 +42,7 @@ AlterConfigsResourceResponse = Group(
         Field("error_message", String, nullable="0+"),
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8),
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
     ],
 )
 
@@ -56,7 +53,7 @@ IncrementalAlterConfigsResponse = Message(
     versions="0-1",
     flexible="1+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("responses", Array(AlterConfigsResourceResponse)),
     ],
 )

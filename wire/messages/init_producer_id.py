@@ -1,7 +1,6 @@
-"""InitProducerId (key 22): a producer id, for idempotence and transactions (KIP-98).
+"""InitProducerId (key 22): get a producer ID for idempotence or transactions (KIP-98).
 
-v2 flexible, v3 epoch bumps asked by the producer (KIP-360), v4 PRODUCER_FENCED, v5 TRANSACTION_ABORTABLE (KIP-890), v6
-two-phase commit (KIP-939).
+v4 adds PRODUCER_FENCED, and v5 TRANSACTION_ABORTABLE (KIP-890).
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ InitProducerIdRequest = Message(
     fields=[
         Field("transactional_id", String, nullable="0+"),  # null: idempotent only
         Field("transaction_timeout_ms", Int32),
-        # -1: a new one; else bump the epoch of this one (KIP-360)
+        # -1: allocate an ID; otherwise bump this ID's epoch (KIP-360)
         Field("producer_id", Int64, "3+", default=-1),
         Field("producer_epoch", Int16, "3+", default=-1),
         Field("enable_2pc", Bool, "6+", kafka="Enable2Pc"),  # two-phase commit (KIP-939)
@@ -32,7 +31,7 @@ InitProducerIdResponse = Message(
     versions="0-6",
     flexible="2+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("producer_id", Int64, default=-1),
         Field("producer_epoch", Int16),

@@ -1,4 +1,4 @@
-"""InitializeShareGroupState (key 83): the share coordinator begins to keep partitions (KIP-932)."""
+"""InitializeShareGroupState (key 83): create share partition state in the share coordinator (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ PartitionData = Group(
     "PartitionData",
     [
         Field("partition", Int32),
-        Field("state_epoch", Int32),  # raised when a group's state is initialized anew
+        Field("state_epoch", Int32),  # incremented on reinitialization
         Field("start_offset", Int64),
     ],
 )

@@ -1,7 +1,6 @@
-"""JoinGroup (key 11): become a member of a classic group.
+"""JoinGroup (key 11): join a classic group.
 
-v1 a rebalance timeout of its own, v4 MEMBER_ID_REQUIRED (KIP-394), v5 static members (KIP-345), v6 flexible, v7 the
-protocol type in the answer (KIP-559), v8 a reason (KIP-800), v9 the leader may skip the assignment (KIP-814).
+v4 adds MEMBER_ID_REQUIRED (KIP-394). v7 returns the protocol type (KIP-559).
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ JoinGroupRequestProtocol = Group(
     "JoinGroupRequestProtocol",
     [
         Field("name", String),
-        Field("metadata", Bytes),  # for the assignor: of consumers a Subscription
+        Field("metadata", Bytes),  # for consumers: a ConsumerProtocolSubscription
     ],
 )
 
@@ -24,13 +23,13 @@ JoinGroupRequest = Message(
     flexible="6+",
     fields=[
         Field("group_id", String),
-        Field("session_timeout_ms", Int32),  # without a heartbeat for so long, the member is out
-        # how long members have to join again; -1: the session timeout
+        Field("session_timeout_ms", Int32),
+        # -1: the session timeout
         Field("rebalance_timeout_ms", Int32, "1+", default=-1),
-        Field("member_id", String),  # empty at first
+        Field("member_id", String),  # empty on the first join
         Field("group_instance_id", String, "5+", nullable="0+", default=None),  # static membership (KIP-345)
-        Field("protocol_type", String),  # 'consumer', 'connect', ... the same for all members
-        # assignors that the member knows, the best first
+        Field("protocol_type", String),  # such as "consumer"; equal for all members
+        # the supported assignors, in order of preference
         Field("protocols", Array(JoinGroupRequestProtocol)),
         Field("reason", String, "8+", nullable="0+", default=None),  # for the broker's log (KIP-800)
     ],
@@ -52,14 +51,14 @@ JoinGroupResponse = Message(
     versions="0-9",
     flexible="6+",
     fields=[
-        Field("throttle_time_ms", Int32, "2+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "2+"),
         Field("error_code", Int16),
-        Field("generation_id", Int32, default=-1),  # -1 with an error
+        Field("generation_id", Int32, default=-1),  # -1 on error
         Field("protocol_type", String, "7+", nullable="0+", default=None),
         Field("protocol_name", String, nullable="7+"),
-        Field("leader", String),  # member id of the one who assigns
+        Field("leader", String),  # a member ID
         Field("skip_assignment", Bool, "9+"),  # the leader need not assign (KIP-814)
-        Field("member_id", String),  # its own; to be used from now on
+        Field("member_id", String),  # the ID to use from now on
         Field("members", Array(JoinGroupResponseMember)),  # for the leader only
     ],
 )

@@ -1,7 +1,6 @@
-"""LeaderAndIsr (key 4): the ZooKeeper controller tells a broker what it leads and follows.
+"""LeaderAndIsr (key 4): tell a broker which partitions it leads and follows. Sent by the ZooKeeper controller.
 
-v1 new partitions, v2 grouped by topic, broker epochs (KIP-380), v3 reassignments (KIP-455), v4 flexible, v5 topic ids
-(KIP-516), v6 leader recovery state (KIP-704), v7 from KRaft controllers (KIP-866). Only brokers up to 3.9.
+v2 adds broker epochs (KIP-380), v3 reassignments (KIP-455), and v5 topic IDs (KIP-516). Removed in Kafka 4.0.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ LeaderAndIsrPartitionState = Group(
         Field("leader", Int32),
         Field("leader_epoch", Int32),
         Field("isr", Array(Int32)),
-        Field("partition_epoch", Int32),  # zkVersion of the state's znode, or KRaft's counter
+        Field("partition_epoch", Int32),  # with ZooKeeper: the state znode's version
         Field("replicas", Array(Int32)),
         Field("adding_replicas", Array(Int32), "3+"),
         Field("removing_replicas", Array(Int32), "3+"),
         Field("is_new", Bool, "1+"),
-        Field("leader_recovery_state", Int8, "6+"),  # 0: recovered, 1: unclean, the log may differ (KIP-704)
+        Field("leader_recovery_state", Int8, "6+"),  # 0: recovered, 1: recovering (KIP-704)
     ],
 )
 
@@ -55,8 +54,8 @@ LeaderAndIsrRequest = Message(
         Field("is_kraft_controller", Bool, "7+", kafka="isKRaftController"),  # KIP-866
         Field("controller_epoch", Int32),
         Field("ungrouped_partition_states", Array(LeaderAndIsrPartitionState), "0-1"),
-        Field("broker_epoch", Int64, "2+", default=-1),  # of the broker's registration; -1: unchecked
-        # 0: unknown, 1: some partitions, 2: all that the broker has (KIP-516, KIP-866)
+        Field("broker_epoch", Int64, "2+", default=-1),  # -1: unchecked
+        # 0: unknown, 1: incremental, 2: full (KIP-516, KIP-866)
         Field("type", Int8, "5+"),
         Field("topic_states", Array(LeaderAndIsrTopicState), "2+"),
         Field("live_leaders", Array(LeaderAndIsrLiveLeader)),

@@ -1,7 +1,4 @@
-"""LeaveGroup (key 13): members leave a classic group.
-
-v3 several at once, also static ones (KIP-345), v4 flexible, v5 a reason (KIP-800).
-"""
+"""LeaveGroup (key 13): remove members from a classic group."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ LeaveGroupRequest = Message(
     fields=[
         Field("group_id", String),
         Field("member_id", String, "0-2"),
-        Field("members", Array(MemberIdentity), "3+"),  # several at once (KIP-345)
+        Field("members", Array(MemberIdentity), "3+"),  # KIP-345
     ],
 )
 
@@ -45,7 +42,7 @@ LeaveGroupResponse = Message(
     versions="0-5",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("error_code", Int16),
         Field("members", Array(MemberResponse), "3+"),
     ],

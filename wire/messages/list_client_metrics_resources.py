@@ -1,4 +1,7 @@
-"""ListClientMetricsResources (key 74): names of client metrics subscriptions (KIP-1000); since 4.1 ListConfigResources."""
+"""ListClientMetricsResources (key 74): list client metrics subscriptions (KIP-1000).
+
+Kafka 4.1 renamed it to ListConfigResources.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ ListClientMetricsResourcesResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("client_metrics_resources", Array(ClientMetricsResource)),
     ],

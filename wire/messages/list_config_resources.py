@@ -1,6 +1,6 @@
-"""ListConfigResources (key 74): names of configurable resources (KIP-1142).
+"""ListConfigResources (key 74): list configurable resources (KIP-1142).
 
-v0 is ListClientMetricsResources under its new name, v1 lists all types.
+v0 is ListClientMetricsResources. v1 lists all resource types.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ ListConfigResourcesRequest = Message(
 ConfigResource = Group(
     "ConfigResource",
     [
-        Field("resource_name", String),  # topic, broker id ('' for the default of all brokers), group ...
+        Field("resource_name", String),  # for brokers: the ID, or "" for the default
         # ConfigResource: 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group
         Field("resource_type", Int8, "1+", default=16),
     ],
@@ -34,7 +34,7 @@ ListConfigResourcesResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("config_resources", Array(ConfigResource)),
     ],

@@ -1,7 +1,4 @@
-"""ListGroups (key 16): the groups that a broker coordinates.
-
-v3 flexible, v4 states (KIP-518), v5 types (KIP-848).
-"""
+"""ListGroups (key 16): list the groups that a broker coordinates."""
 
 from __future__ import annotations
 
@@ -36,7 +33,7 @@ ListGroupsResponse = Message(
     versions="0-5",
     flexible="3+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("error_code", Int16),
         Field("groups", Array(ListedGroup)),
     ],

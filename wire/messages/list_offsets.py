@@ -1,9 +1,14 @@
-"""ListOffsets (key 2): the offset that belongs to a timestamp.
+"""ListOffsets (key 2): look up offsets by timestamp.
 
-v0 gives offsets of segments, v1 one offset by the record's timestamp (KIP-79). v2 isolation, v4 leader epochs (KIP-320), v5
-OFFSET_NOT_AVAILABLE (KIP-207), v6 flexible, v7 timestamp -3: the largest timestamp (KIP-734), v8 -4: the earliest offset
-on local disk (KIP-405), v9 -5: the latest offset in tiered storage (KIP-1005), v10 a timeout (KIP-1075), v11 -6: the
-earliest offset not yet in tiered storage (KIP-1023).
+v0 returns segment offsets; later versions search record timestamps (KIP-79). v5 adds OFFSET_NOT_AVAILABLE (KIP-207).
+Special timestamps:
+
+- -1: latest offset
+- -2: earliest offset
+- -3: record with the largest timestamp (v7, KIP-734)
+- -4: earliest local offset (v8, KIP-405)
+- -5: latest tiered offset (v9, KIP-1005)
+- -6: earliest offset not yet tiered (v11, KIP-1023)
 """
 
 from __future__ import annotations
@@ -15,8 +20,8 @@ ListOffsetsPartition = Group(
     [
         Field("partition_index", Int32),
         Field("current_leader_epoch", Int32, "4+", default=-1),  # -1: unchecked (KIP-320)
-        Field("timestamp", Int64),  # ms, or -1 latest, -2 earliest, -3 max timestamp, -4, -5, -6: see above
-        Field("max_num_offsets", Int32, "0", default=1),  # how many segments' offsets to give
+        Field("timestamp", Int64),  # ms, or a special value (see above)
+        Field("max_num_offsets", Int32, "0", default=1),
     ],
 )
 
@@ -48,9 +53,9 @@ ListOffsetsPartitionResponse = Group(
         Field("partition_index", Int32),
         Field("error_code", Int16),
         Field("old_style_offsets", Array(Int64), "0"),  # newest first
-        Field("timestamp", Int64, "1+", default=-1),  # of the record found; -1: none
+        Field("timestamp", Int64, "1+", default=-1),  # -1: none
         Field("offset", Int64, "1+", default=-1),  # -1: no such record
-        Field("leader_epoch", Int32, "4+", default=-1),  # of the record found; -1: none (KIP-320)
+        Field("leader_epoch", Int32, "4+", default=-1),  # -1: none (KIP-320)
     ],
 )
 
@@ -69,7 +74,7 @@ ListOffsetsResponse = Message(
     versions="0-11",
     flexible="6+",
     fields=[
-        Field("throttle_time_ms", Int32, "2+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "2+"),
         Field("topics", Array(ListOffsetsTopicResponse)),
     ],
 )

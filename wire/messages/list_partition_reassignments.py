@@ -1,4 +1,4 @@
-"""ListPartitionReassignments (key 46): reassignments under way (KIP-455)."""
+"""ListPartitionReassignments (key 46): list ongoing reassignments (KIP-455)."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ ListPartitionReassignmentsResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
         Field("topics", Array(OngoingTopicReassignment)),

@@ -1,7 +1,4 @@
-"""ListTransactions (key 66): transactions of a coordinator (KIP-664).
-
-v1 by duration (KIP-994), v2 by a pattern of ids (KIP-1152).
-"""
+"""ListTransactions (key 66): list a coordinator's transactions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ ListTransactionsRequest = Message(
     fields=[
         Field("state_filters", Array(String)),  # empty: all
         Field("producer_id_filters", Array(Int64)),  # empty: all
-        Field("duration_filter", Int64, "1+", default=-1),  # ms that it must have run for; -1: any (KIP-994)
+        Field("duration_filter", Int64, "1+", default=-1),  # minimum duration in ms; -1: any (KIP-994)
         # RE2; null: all (KIP-1152)
         Field("transactional_id_pattern", String, "2+", nullable="0+", default=None),
     ],
@@ -38,7 +35,7 @@ ListTransactionsResponse = Message(
     versions="0-2",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("unknown_state_filters", Array(String)),
         Field("transaction_states", Array(TransactionState)),

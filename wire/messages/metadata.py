@@ -1,9 +1,7 @@
-"""Metadata (key 3): brokers, topics, partitions and their leaders.
+"""Metadata (key 3): list brokers, topics, partitions and their leaders.
 
-v1 the controller, racks, null for all topics; v2 the cluster id (KIP-78); v4 auto creation by choice; v5 offline replicas
-(KIP-112); v7 leader epochs (KIP-320); v8 authorized operations (KIP-430); v9 flexible; v10 topic ids (KIP-516); v11
-leaves the cluster's authorized operations to DescribeCluster (KIP-700); v12 topics asked by id; v13 a code for all
-(KIP-1102).
+v2 adds the cluster ID (KIP-78). v11 leaves the cluster's authorized operations to DescribeCluster (KIP-700). v12 allows
+lookup by topic ID.
 """
 
 from __future__ import annotations
@@ -14,7 +12,7 @@ MetadataRequestTopic = Group(
     "MetadataRequestTopic",
     [
         Field("topic_id", Uuid, "10+"),  # KIP-516; all zero: by name
-        Field("name", String, nullable="10+"),  # null: by id
+        Field("name", String, nullable="10+"),  # null: use the ID
     ],
 )
 
@@ -39,7 +37,7 @@ MetadataResponseBroker = Group(
         Field("node_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, "1+", nullable="0+", default=None),  # broker.rack
+        Field("rack", String, "1+", nullable="0+", default=None),
     ],
 )
 
@@ -60,11 +58,11 @@ MetadataResponseTopic = Group(
     "MetadataResponseTopic",
     [
         Field("error_code", Int16),
-        Field("name", String, nullable="12+"),  # null: asked by an id that is unknown
+        Field("name", String, nullable="12+"),  # null: the requested ID is unknown
         Field("topic_id", Uuid, "10+"),
         Field("is_internal", Bool, "1+"),
         Field("partitions", Array(MetadataResponsePartition)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("topic_authorized_operations", Int32, "8+", default=-(2**31)),
     ],
 )
@@ -76,12 +74,12 @@ MetadataResponse = Message(
     versions="0-13",
     flexible="9+",
     fields=[
-        Field("throttle_time_ms", Int32, "3+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "3+"),
         Field("brokers", Array(MetadataResponseBroker)),
         Field("cluster_id", String, "2+", nullable="0+", default=None),
         Field("controller_id", Int32, "1+", default=-1),  # -1: none known
         Field("topics", Array(MetadataResponseTopic)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("cluster_authorized_operations", Int32, "8-10", default=-(2**31)),
         Field("error_code", Int16, "13+"),  # REBOOTSTRAP_REQUIRED (KIP-1102)
     ],

@@ -1,7 +1,6 @@
-"""OffsetCommit (key 8): committed offsets of a group.
+"""OffsetCommit (key 8): commit a group's offsets.
 
-v0 keeps them in ZooKeeper, v1 in __consumer_offsets with a time for each, v2 to v4 with a retention time for all. v6
-leader epochs (KIP-320), v7 static members (KIP-345), v8 flexible, v9 the new group protocol (KIP-848), v10 topic ids.
+v0 stores them in ZooKeeper, and later versions in __consumer_offsets. v9 supports the consumer protocol (KIP-848).
 """
 
 from __future__ import annotations
@@ -14,9 +13,9 @@ OffsetCommitRequestPartition = Group(
         Field("partition_index", Int32),
         Field("committed_offset", Int64),
         Field("commit_timestamp", Int64, "1", default=-1),  # -1: now
-        # of the last record consumed; -1: unknown (KIP-320)
+        # the last consumed record's; -1: unknown (KIP-320)
         Field("committed_leader_epoch", Int32, "6+", default=-1),
-        Field("committed_metadata", String, nullable="0+"),  # any text the client wants to find again
+        Field("committed_metadata", String, nullable="0+"),  # opaque to the broker
     ],
 )
 
@@ -37,10 +36,10 @@ OffsetCommitRequest = Message(
     flexible="8+",
     fields=[
         Field("group_id", String),
-        # -1 or below: not a member (KIP-848: an epoch)
+        # negative: not a member
         Field("generation_id_or_member_epoch", Int32, "1+", default=-1),
         Field("member_id", String, "1+"),  # empty: not a member
-        Field("retention_time_ms", Int64, "2-4", default=-1),  # -1: the broker's
+        Field("retention_time_ms", Int64, "2-4", default=-1),  # -1: the broker's default
         Field("group_instance_id", String, "7+", nullable="0+", default=None),  # static membership (KIP-345)
         Field("topics", Array(OffsetCommitRequestTopic)),
     ],
@@ -70,7 +69,7 @@ OffsetCommitResponse = Message(
     versions="0-10",
     flexible="8+",
     fields=[
-        Field("throttle_time_ms", Int32, "3+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "3+"),
         Field("topics", Array(OffsetCommitResponseTopic)),
     ],
 )

@@ -1,4 +1,4 @@
-"""OffsetDelete (key 47): remove committed offsets of a group for topics that it does not consume (KIP-496)."""
+"""OffsetDelete (key 47): delete a group's committed offsets for topics that it does not subscribe to (KIP-496)."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ OffsetDeleteResponse = Message(
     flexible="none",
     fields=[
         Field("error_code", Int16),
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("topics", Array(OffsetDeleteResponseTopic)),
     ],
 )

@@ -1,8 +1,6 @@
-"""OffsetFetch (key 9): committed offsets of groups.
+"""OffsetFetch (key 9): get the committed offsets of groups.
 
-v0 reads them from ZooKeeper, v1 from __consumer_offsets. v2 all topics and a code for the group, v5 leader epochs (KIP-320),
-v6 flexible, v7 stable offsets only (KIP-447), v8 several groups (KIP-709), v9 the new group protocol (KIP-848), v10 topic
-ids.
+v0 reads them from ZooKeeper, and later versions from __consumer_offsets. v5 adds leader epochs (KIP-320).
 """
 
 from __future__ import annotations
@@ -30,10 +28,10 @@ OffsetFetchRequestGroup = Group(
     "OffsetFetchRequestGroup",
     [
         Field("group_id", String),
-        # of the new protocol (KIP-848); null or empty: not a member
+        # for the consumer protocol (KIP-848); null or empty: not a member
         Field("member_id", String, "9+", nullable="0+", default=None),
         Field("member_epoch", Int32, "9+", default=-1),  # -1: not a member
-        Field("topics", Array(OffsetFetchRequestTopics), nullable="0+"),  # null: all that the group committed
+        Field("topics", Array(OffsetFetchRequestTopics), nullable="0+"),  # null: all
     ],
 )
 
@@ -45,10 +43,10 @@ OffsetFetchRequest = Message(
     flexible="6+",
     fields=[
         Field("group_id", String, "0-7"),
-        # null: all that the group committed
+        # null: all
         Field("topics", Array(OffsetFetchRequestTopic), "0-7", nullable="2+"),
-        Field("groups", Array(OffsetFetchRequestGroup), "8+"),  # several groups at once (KIP-709)
-        Field("require_stable", Bool, "7+"),  # refuse offsets of open transactions (KIP-447)
+        Field("groups", Array(OffsetFetchRequestGroup), "8+"),  # KIP-709
+        Field("require_stable", Bool, "7+"),  # fail while transactional commits are pending (KIP-447)
     ],
 )
 
@@ -107,7 +105,7 @@ OffsetFetchResponse = Message(
     versions="0-10",
     flexible="6+",
     fields=[
-        Field("throttle_time_ms", Int32, "3+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "3+"),
         Field("topics", Array(OffsetFetchResponseTopic), "0-7"),
         Field("error_code", Int16, "2-7"),
         Field("groups", Array(OffsetFetchResponseGroup), "8+"),

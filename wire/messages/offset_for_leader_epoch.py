@@ -1,7 +1,6 @@
-"""OffsetForLeaderEpoch (key 23): where a leader epoch ends (KIP-101).
+"""OffsetForLeaderEpoch (key 23): get the end offset of a leader epoch, to find where logs diverge (KIP-101).
 
-For followers and consumers that look for where logs diverge. v2 fences (KIP-320), v3 replica id for consumers (KIP-392),
-v4 flexible.
+v3 adds the replica ID (KIP-392).
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ OffsetForLeaderPartition = Group(
     [
         Field("partition", Int32),
         Field("current_leader_epoch", Int32, "2+", default=-1),  # -1: unchecked (KIP-320)
-        Field("leader_epoch", Int32),  # the epoch whose end is asked for
+        Field("leader_epoch", Int32),  # the epoch to look up
     ],
 )
 
@@ -32,7 +31,7 @@ OffsetForLeaderEpochRequest = Message(
     versions="0-4",
     flexible="4+",
     fields=[
-        # -1: a consumer, -2: unknown; else the follower's broker id
+        # -1: a consumer, -2: unknown; otherwise the follower's broker ID
         Field("replica_id", Int32, "3+", default=-2),
         Field("topics", Array(OffsetForLeaderTopic)),
     ],
@@ -43,7 +42,7 @@ EpochEndOffset = Group(
     [
         Field("error_code", Int16),
         Field("partition", Int32),
-        # the largest known epoch not above the one asked for; -1: none
+        # the largest known epoch up to the requested one; -1: none
         Field("leader_epoch", Int32, "1+", default=-1),
         Field("end_offset", Int64, default=-1),  # -1: unknown
     ],
@@ -64,7 +63,7 @@ OffsetForLeaderEpochResponse = Message(
     versions="0-4",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32, "2+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "2+"),
         Field("topics", Array(OffsetForLeaderTopicResult)),
     ],
 )

@@ -1,8 +1,7 @@
-"""Produce (key 0): record batches into partitions.
+"""Produce (key 0): append record batches to partitions.
 
-v3 carries the record batches of KIP-98; before, message sets. v7 allows zstd (KIP-110), v8 names the bad records
-(KIP-467), v9 is flexible, v10 names new leaders (KIP-951), v11 lets a client know TRANSACTION_ABORTABLE (KIP-890), v12
-adds partitions to transactions by itself (KIP-890), v13 has topic ids for names (KIP-516).
+v3 replaces message sets with record batches (KIP-98). v7 allows zstd (KIP-110). v11 adds TRANSACTION_ABORTABLE, and v12
+adds partitions to the transaction implicitly (KIP-890).
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ PartitionProduceData = Group(
     "PartitionProduceData",
     [
         Field("index", Int32),
-        Field("records", Records, nullable="0+"),  # exactly one batch (since v3), null is refused
+        Field("records", Records, nullable="0+"),  # exactly one batch since v3; null is rejected
     ],
 )
 
@@ -35,7 +34,7 @@ ProduceRequest = Message(
     fields=[
         # null unless the batches belong to a transaction
         Field("transactional_id", String, "3+", nullable="0+", default=None),
-        Field("acks", Int16),  # 0: no answer, 1: the leader, -1: all in-sync replicas
+        Field("acks", Int16),  # 0: no response, 1: the leader, -1: all in-sync replicas
         Field("timeout_ms", Int32),  # how long the leader may wait for acks=-1
         Field("topic_data", Array(TopicProduceData)),
     ],
@@ -44,7 +43,7 @@ ProduceRequest = Message(
 BatchIndexAndErrorMessage = Group(
     "BatchIndexAndErrorMessage",
     [
-        Field("batch_index", Int32),  # the record's place in its batch, from 0
+        Field("batch_index", Int32),  # the record's zero-based index in its batch
         Field("batch_index_error_message", String, nullable="0+", default=None),
     ],
 )
@@ -62,12 +61,12 @@ PartitionProduceResponse = Group(
     [
         Field("index", Int32),
         Field("error_code", Int16),
-        Field("base_offset", Int64),  # of the first record; of the first append, if this was a duplicate
-        Field("log_append_time_ms", Int64, "2+", default=-1),  # -1: the topic keeps the producer's timestamps
+        Field("base_offset", Int64),  # for a duplicate: that of the original append
+        Field("log_append_time_ms", Int64, "2+", default=-1),  # -1: the topic uses CreateTime
         Field("log_start_offset", Int64, "5+", default=-1),
         # which records made the batch invalid (KIP-467)
         Field("record_errors", Array(BatchIndexAndErrorMessage), "8+"),
-        Field("error_message", String, "8+", nullable="0+", default=None),  # what they have in common
+        Field("error_message", String, "8+", nullable="0+", default=None),  # summarizes record_errors
         Field("current_leader", LeaderIdAndEpoch, "10+", tag=0),  # with NOT_LEADER_OR_FOLLOWER (KIP-951)
     ],
 )
@@ -87,7 +86,7 @@ NodeEndpoint = Group(
         Field("node_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, nullable="0+", default=None),  # broker.rack
+        Field("rack", String, nullable="0+", default=None),
     ],
 )
 
@@ -99,8 +98,8 @@ ProduceResponse = Message(
     flexible="9+",
     fields=[
         Field("responses", Array(TopicProduceResponse)),
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
-        # addresses of the leaders named above (KIP-951)
+        Field("throttle_time_ms", Int32, "1+"),
+        # the endpoints of the leaders in current_leader (KIP-951)
         Field("node_endpoints", Array(NodeEndpoint), "10+", tag=0),
     ],
 )

@@ -1,4 +1,4 @@
-"""PushTelemetry (key 72): a client's metrics (KIP-714)."""
+"""PushTelemetry (key 72): send a client's metrics to the broker (KIP-714)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PushTelemetryResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
     ],
 )

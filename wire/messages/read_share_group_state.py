@@ -1,4 +1,4 @@
-"""ReadShareGroupState (key 84): state of share partitions (KIP-932)."""
+"""ReadShareGroupState (key 84): read the state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ StateBatch = Group(
         Field("first_offset", Int64),
         Field("last_offset", Int64),
         Field("delivery_state", Int8),  # 0: available, 2: acknowledged, 4: archived
-        Field("delivery_count", Int16),  # times handed out
+        Field("delivery_count", Int16),
     ],
 )
 
@@ -48,7 +48,7 @@ PartitionResult = Group(
         Field("partition", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
-        Field("state_epoch", Int32),  # raised when a group's state is initialized anew
+        Field("state_epoch", Int32),  # incremented on reinitialization
         Field("start_offset", Int64),
         Field("state_batches", Array(StateBatch)),
     ],

@@ -1,7 +1,4 @@
-"""ReadShareGroupStateSummary (key 87): start offsets of share partitions (KIP-932).
-
-v1 the count of delivered records (KIP-1226).
-"""
+"""ReadShareGroupStateSummary (key 87): read the start offsets of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -41,10 +38,10 @@ PartitionResult = Group(
         Field("partition", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
-        Field("state_epoch", Int32),  # raised when a group's state is initialized anew
+        Field("state_epoch", Int32),  # incremented on reinitialization
         Field("leader_epoch", Int32),
         Field("start_offset", Int64),
-        # records behind the start offset that are done; -1: unknown (KIP-1226)
+        # completed records after the start offset; -1: unknown (KIP-1226)
         Field("delivery_complete_count", Int32, "1+", default=-1),
     ],
 )

@@ -1,4 +1,4 @@
-"""RemoveRaftVoter (key 81): one voter less in the KRaft quorum (KIP-853)."""
+"""RemoveRaftVoter (key 81): remove a voter from the KRaft quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RemoveRaftVoterRequest = Message(
     fields=[
         Field("cluster_id", String, nullable="0+"),
         Field("voter_id", Int32),
-        Field("voter_directory_id", Uuid),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid),  # KIP-853
     ],
 )
 
@@ -24,7 +24,7 @@ RemoveRaftVoterResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
     ],

@@ -1,7 +1,4 @@
-"""RenewDelegationToken (key 39): a token lives on (KIP-48).
-
-v2 is flexible.
-"""
+"""RenewDelegationToken (key 39): extend a token's lifetime (KIP-48)."""
 
 from __future__ import annotations
 
@@ -28,6 +25,6 @@ RenewDelegationTokenResponse = Message(
     fields=[
         Field("error_code", Int16),
         Field("expiry_timestamp_ms", Int64),
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
     ],
 )

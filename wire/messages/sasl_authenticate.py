@@ -1,7 +1,4 @@
-"""SaslAuthenticate (key 36): one step of a SASL exchange (KIP-152).
-
-v1 the session's lifetime (KIP-368), v2 flexible.
-"""
+"""SaslAuthenticate (key 36): perform one step of a SASL exchange (KIP-152)."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ SaslAuthenticateRequest = Message(
     versions="0-2",
     flexible="2+",
     fields=[
-        Field("auth_bytes", Bytes),  # the mechanism's own
+        Field("auth_bytes", Bytes),
     ],
 )
 
@@ -28,6 +25,6 @@ SaslAuthenticateResponse = Message(
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
         Field("auth_bytes", Bytes),
-        Field("session_lifetime_ms", Int64, "1+"),  # until it must be repeated; 0: no end (KIP-368)
+        Field("session_lifetime_ms", Int64, "1+"),  # until reauthentication; 0: unlimited (KIP-368)
     ],
 )

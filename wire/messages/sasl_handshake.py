@@ -1,6 +1,6 @@
-"""SaslHandshake (key 17): which SASL mechanism will be used.
+"""SaslHandshake (key 17): select the SASL mechanism.
 
-After v0 the exchange itself follows without Kafka's framing of messages, after v1 in SaslAuthenticate (KIP-152).
+After v0, SASL tokens follow without Kafka headers. After v1, they are sent in SaslAuthenticate (KIP-152).
 """
 
 from __future__ import annotations
@@ -26,6 +26,6 @@ SaslHandshakeResponse = Message(
     flexible="none",
     fields=[
         Field("error_code", Int16),
-        Field("mechanisms", Array(String)),  # what the broker offers
+        Field("mechanisms", Array(String)),  # the enabled mechanisms
     ],
 )

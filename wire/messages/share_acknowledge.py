@@ -1,6 +1,6 @@
-"""ShareAcknowledge (key 79): acknowledge records of a share group (KIP-932).
+"""ShareAcknowledge (key 79): acknowledge records in a share group (KIP-932).
 
-v0 was an early form that only 3.9 has, v1 is the first stable one, v2 renews locks (KIP-1222).
+v0 is a preview that only Kafka 3.9 has.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ AcknowledgementBatch = Group(
     [
         Field("first_offset", Int64),
         Field("last_offset", Int64),
-        # 0: gap, 1: accept, 2: release, 3: reject, 4: renew; one for all, or one each
+        # 0: gap, 1: accept, 2: release, 3: reject, 4: renew; one per record, or one for all
         Field("acknowledge_types", Array(Int8)),
     ],
 )
@@ -42,8 +42,8 @@ ShareAcknowledgeRequest = Message(
     fields=[
         Field("group_id", String, nullable="0+", default=None),
         Field("member_id", String, nullable="0+"),
-        Field("share_session_epoch", Int32),  # -1: close the session, 0: open one, then counted up
-        Field("is_renew_ack", Bool, "2+"),  # the call only renews locks (KIP-1222)
+        Field("share_session_epoch", Int32),  # -1: close the session, 0: open one, then incremented
+        Field("is_renew_ack", Bool, "2+"),  # renews acquisition locks (KIP-1222)
         Field("topics", Array(AcknowledgeTopic)),
     ],
 )
@@ -80,7 +80,7 @@ NodeEndpoint = Group(
         Field("node_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, nullable="0+", default=None),  # broker.rack
+        Field("rack", String, nullable="0+", default=None),
     ],
 )
 
@@ -91,10 +91,10 @@ ShareAcknowledgeResponse = Message(
     versions="0-2",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
-        Field("acquisition_lock_timeout_ms", Int32, "2+"),  # how long acquired records stay with the member
+        Field("acquisition_lock_timeout_ms", Int32, "2+"),
         Field("responses", Array(ShareAcknowledgeTopicResponse)),
         Field("node_endpoints", Array(NodeEndpoint)),
     ],

@@ -1,7 +1,6 @@
-"""ShareFetch (key 78): records for a member of a share group, and acknowledgements (KIP-932).
+"""ShareFetch (key 78): acquire and acknowledge records in a share group (KIP-932).
 
-v0 was an early form that only 3.9 has, v1 is the first stable one, v2 acquires by records and renews locks (KIP-1206,
-KIP-1222).
+v0 is a preview that only Kafka 3.9 has.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ AcknowledgementBatch = Group(
     [
         Field("first_offset", Int64),
         Field("last_offset", Int64),
-        # 0: gap, 1: accept, 2: release, 3: reject, 4: renew; one for all, or one each
+        # 0: gap, 1: accept, 2: release, 3: reject, 4: renew; one per record, or one for all
         Field("acknowledge_types", Array(Int8)),
     ],
 )
@@ -22,7 +21,7 @@ FetchPartition = Group(
     "FetchPartition",
     [
         Field("partition_index", Int32),
-        # but at least one batch, if the partition is first with data
+        # the first partition with data returns at least one batch
         Field("partition_max_bytes", Int32, "0"),
         Field("acknowledgement_batches", Array(AcknowledgementBatch)),
     ],
@@ -52,15 +51,15 @@ ShareFetchRequest = Message(
     flexible="0+",
     fields=[
         Field("group_id", String, nullable="0+", default=None),
-        Field("member_id", String, nullable="0+"),  # a uuid as text
-        Field("share_session_epoch", Int32),  # -1: close the session, 0: open one, then counted up
+        Field("member_id", String, nullable="0+"),  # a UUID
+        Field("share_session_epoch", Int32),  # -1: close the session, 0: open one, then incremented
         Field("max_wait_ms", Int32),
         Field("min_bytes", Int32),
         Field("max_bytes", Int32, default=2**31 - 1),
-        Field("max_records", Int32, "1+"),  # soft: whole batches are handed out
+        Field("max_records", Int32, "1+"),  # a soft limit: whole batches are acquired
         Field("batch_size", Int32, "1+"),
-        Field("share_acquire_mode", Int8, "2+"),  # 0: by batches, 1: never more than max_records (KIP-1206)
-        Field("is_renew_ack", Bool, "2+"),  # the call only renews locks (KIP-1222)
+        Field("share_acquire_mode", Int8, "2+"),  # 0: whole batches, 1: at most max_records (KIP-1206)
+        Field("is_renew_ack", Bool, "2+"),  # renews acquisition locks (KIP-1222)
         Field("topics", Array(FetchTopic)),
         Field("forgotten_topics_data", Array(ForgottenTopic)),
     ],
@@ -79,7 +78,7 @@ AcquiredRecords = Group(
     [
         Field("first_offset", Int64),
         Field("last_offset", Int64),
-        Field("delivery_count", Int16),  # times handed out
+        Field("delivery_count", Int16),
     ],
 )
 
@@ -111,7 +110,7 @@ NodeEndpoint = Group(
         Field("node_id", Int32),
         Field("host", String),
         Field("port", Int32),
-        Field("rack", String, nullable="0+", default=None),  # broker.rack
+        Field("rack", String, nullable="0+", default=None),
     ],
 )
 
@@ -122,10 +121,10 @@ ShareFetchResponse = Message(
     versions="0-2",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
-        Field("acquisition_lock_timeout_ms", Int32, "1+"),  # how long acquired records stay with the member
+        Field("acquisition_lock_timeout_ms", Int32, "1+"),
         Field("responses", Array(ShareFetchableTopicResponse)),
         Field("node_endpoints", Array(NodeEndpoint)),
     ],

@@ -1,6 +1,6 @@
-"""ShareGroupDescribe (key 77): state and members of share groups (KIP-932).
+"""ShareGroupDescribe (key 77): describe share groups (KIP-932).
 
-v0 was an early form that only 3.9 has.
+v0 is a preview that only Kafka 3.9 has.
 """
 
 from __future__ import annotations
@@ -52,14 +52,14 @@ DescribedGroup = Group(
     "DescribedGroup",
     [
         Field("error_code", Int16),
-        Field("error_message", String, nullable="0+", default=None),  # KIP-1043
+        Field("error_message", String, nullable="0+", default=None),
         Field("group_id", String),
-        Field("group_state", String),  # Empty, PreparingRebalance, CompletingRebalance, Stable, Dead
+        Field("group_state", String),  # Empty, Stable, Dead
         Field("group_epoch", Int32),
         Field("assignment_epoch", Int32),
         Field("assignor_name", String),
         Field("members", Array(Member)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("authorized_operations", Int32, default=-(2**31)),
     ],
 )
@@ -71,7 +71,7 @@ ShareGroupDescribeResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("groups", Array(DescribedGroup)),
     ],
 )

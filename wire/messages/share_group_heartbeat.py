@@ -1,6 +1,6 @@
-"""ShareGroupHeartbeat (key 76): a member of a share group: join, stay, leave (KIP-932).
+"""ShareGroupHeartbeat (key 76): join, stay in or leave a share group (KIP-932).
 
-v0 was an early form that only 3.9 has.
+v0 is a preview that only Kafka 3.9 has.
 """
 
 from __future__ import annotations
@@ -44,12 +44,12 @@ ShareGroupHeartbeatResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
         Field("member_id", String, nullable="0+", default=None),
         Field("member_epoch", Int32),
-        Field("heartbeat_interval_ms", Int32),  # how often the member is to call
+        Field("heartbeat_interval_ms", Int32),
         Field("assignment", Assignment, nullable="0+", default=None),  # null: unchanged
     ],
 )

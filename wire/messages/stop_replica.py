@@ -1,7 +1,6 @@
-"""StopReplica (key 5): the ZooKeeper controller stops or removes replicas.
+"""StopReplica (key 5): stop or delete replicas. Sent by the ZooKeeper controller.
 
-v1 grouped by topic, broker epochs (KIP-380), v2 flexible, v3 leader epochs (KIP-570), v4 from KRaft controllers
-(KIP-866). Only brokers up to 3.9.
+v1 adds broker epochs (KIP-380), and v3 leader epochs (KIP-570). Removed in Kafka 4.0.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ StopReplicaPartitionState = Group(
     [
         Field("partition_index", Int32),
         Field("leader_epoch", Int32, default=-1),
-        Field("delete_partition", Bool),  # remove the log too
+        Field("delete_partition", Bool),
     ],
 )
 
@@ -51,7 +50,7 @@ StopReplicaRequest = Message(
         Field("controller_id", Int32),
         Field("is_kraft_controller", Bool, "4+", kafka="isKRaftController"),  # KIP-866
         Field("controller_epoch", Int32),
-        Field("broker_epoch", Int64, "1+", default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, "1+", default=-1),  # -1: unchecked
         Field("delete_partitions", Bool, "0-2"),
         Field("ungrouped_partitions", Array(StopReplicaPartitionV0), "0"),
         Field("topics", Array(StopReplicaTopicV1), "1-2"),

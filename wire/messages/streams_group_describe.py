@@ -1,6 +1,6 @@
-"""StreamsGroupDescribe (key 89): state, topology and members of streams groups (KIP-1071).
+"""StreamsGroupDescribe (key 89): describe streams groups (KIP-1071).
 
-v1 shows what members told of their topology (KIP-1331), and the assignor.
+v1 adds the topology description (KIP-1331) and the assignor.
 """
 
 from __future__ import annotations
@@ -102,10 +102,10 @@ Member = Group(
         Field("client_id", String),
         Field("client_host", String),
         Field("topology_epoch", Int32),
-        Field("process_id", String),  # one per instance of the application
-        # where other instances can query its state
+        Field("process_id", String),  # unique per application instance
+        # for interactive queries
         Field("user_endpoint", Endpoint, nullable="0+", default=None),
-        Field("client_tags", Array(KeyValue)),  # rack and zone tags of the instance
+        Field("client_tags", Array(KeyValue)),  # such as rack and zone
         Field("task_offsets", Array(TaskOffset)),
         Field("task_end_offsets", Array(TaskOffset)),
         Field("assignment", Assignment),
@@ -118,17 +118,17 @@ DescribedGroup = Group(
     "DescribedGroup",
     [
         Field("error_code", Int16),
-        Field("error_message", String, nullable="0+", default=None),  # KIP-1043
+        Field("error_message", String, nullable="0+", default=None),
         Field("group_id", String),
-        Field("group_state", String),  # Empty, PreparingRebalance, CompletingRebalance, Stable, Dead
+        Field("group_state", String),  # Empty, NotReady, Assigning, Reconciling, Stable, Dead
         Field("group_epoch", Int32),
         Field("assignment_epoch", Int32),
         Field("topology", Topology, nullable="0+", default=None),
         Field("members", Array(Member)),
-        # bit n: AclOperation n is allowed; the default: not asked for
+        # a bit per AclOperation; default: not requested
         Field("authorized_operations", Int32, default=-(2**31)),
         Field("topology_description", TopologyDescription, "1+", nullable="1+", default=None),
-        # 0 not asked for, 1 none is stored, 2 error, 3 there
+        # 0: not requested, 1: not stored, 2: error, 3: available
         Field("topology_description_status", Int8, "1+"),
         Field("assignor_name", String, "1+", nullable="1+", default=None),
     ],
@@ -141,7 +141,7 @@ StreamsGroupDescribeResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("groups", Array(DescribedGroup)),
     ],
 )

@@ -1,6 +1,6 @@
-"""StreamsGroupHeartbeat (key 88): a member of a streams group: join, stay, leave (KIP-1071).
+"""StreamsGroupHeartbeat (key 88): join, stay in or leave a streams group (KIP-1071).
 
-v1 has a lag of 64 bits, and asks a member for the description of its topology (KIP-1331).
+v1 widens the lag to 64 bits, and can request the topology description (KIP-1331).
 """
 
 from __future__ import annotations
@@ -89,22 +89,22 @@ StreamsGroupHeartbeatRequest = Message(
     fields=[
         Field("group_id", String),
         Field("member_id", String),
-        Field("member_epoch", Int32),  # 0: join, -1: leave, -2: a static member will be back
-        Field("endpoint_information_epoch", Int32),  # which table of endpoints the member holds
+        Field("member_epoch", Int32),  # 0: join, -1: leave, -2: leave temporarily (static member)
+        Field("endpoint_information_epoch", Int32),  # the version of the member's endpoint table
         Field("instance_id", String, nullable="0+", default=None),
         Field("rack_id", String, nullable="0+", default=None),
-        # how long members have to join again; -1: the session timeout
+        # -1: unchanged
         Field("rebalance_timeout_ms", Int32, default=-1),
         Field("topology", Topology, nullable="0+", default=None),  # when joining; else null
         Field("active_tasks", Array(TaskIds), nullable="0+", default=None),
         Field("standby_tasks", Array(TaskIds), nullable="0+", default=None),
         Field("warmup_tasks", Array(TaskIds), nullable="0+", default=None),
-        Field("process_id", String, nullable="0+", default=None),  # one per instance of the application
-        # where other instances can query its state
+        Field("process_id", String, nullable="0+", default=None),  # unique per application instance
+        # for interactive queries
         Field("user_endpoint", Endpoint, nullable="0+", default=None),
-        # rack and zone tags of the instance
+        # such as rack and zone
         Field("client_tags", Array(KeyValue), nullable="0+", default=None),
-        # how far standby and warm-up tasks are; null: unchanged
+        # the progress of standby and warm-up tasks; null: unchanged
         Field("task_offsets", Array(TaskOffset), nullable="0+", default=None),
         Field("task_end_offsets", Array(TaskOffset), nullable="0+", default=None),
         Field("shutdown_application", Bool),
@@ -130,7 +130,7 @@ TopicPartition = Group(
 EndpointToPartitions = Group(
     "EndpointToPartitions",
     [
-        Field("user_endpoint", Endpoint),  # where other instances can query its state
+        Field("user_endpoint", Endpoint),  # for interactive queries
         Field("active_partitions", Array(TopicPartition)),
         Field("standby_partitions", Array(TopicPartition)),
     ],
@@ -143,23 +143,23 @@ StreamsGroupHeartbeatResponse = Message(
     versions="0-1",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
         Field("member_id", String),
         Field("member_epoch", Int32),
-        Field("heartbeat_interval_ms", Int32),  # how often the member is to call
+        Field("heartbeat_interval_ms", Int32),
         Field("acceptable_recovery_lag_legacy", Int32, "0"),
         Field("task_offset_interval_ms", Int32),
-        # of a warm-up task, in records, that counts as caught up
+        # a warm-up task within this many records counts as caught up
         Field("acceptable_recovery_lag", Int64, "1+", default=-1),
-        Field("status", Array(Status), nullable="0+"),  # what the member should know, as a missing topic
+        Field("status", Array(Status), nullable="0+"),  # conditions such as a missing topic
         Field("active_tasks", Array(TaskIds), nullable="0+", default=None),
         Field("standby_tasks", Array(TaskIds), nullable="0+", default=None),
         Field("warmup_tasks", Array(TaskIds), nullable="0+", default=None),
-        # the member is to send StreamsGroupTopologyDescriptionUpdate
+        # the member must send StreamsGroupTopologyDescriptionUpdate
         Field("topology_description_required", Bool, "1+"),
-        Field("endpoint_information_epoch", Int32),  # which table of endpoints the member holds
+        Field("endpoint_information_epoch", Int32),  # the version of the member's endpoint table
         Field("partitions_by_user_endpoint", Array(EndpointToPartitions), nullable="0+", default=None),
     ],
 )

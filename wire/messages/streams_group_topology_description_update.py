@@ -1,6 +1,6 @@
-"""StreamsGroupTopologyDescriptionUpdate (key 93): a member tells what its streams topology looks like (KIP-1331).
+"""StreamsGroupTopologyDescriptionUpdate (key 93): upload a topology description (KIP-1331).
 
-The broker asks for it in the answer to a heartbeat; StreamsGroupDescribe v1 shows it.
+The broker requests it in a heartbeat response, and StreamsGroupDescribe v1 returns it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ TopologyDescriptionNode = Group(
         Field("source_topics", Array(String)),
         Field("sink_topic", String, nullable="0+", default=None),
         Field("stores", Array(String)),
-        Field("successors", Array(String)),  # names of the nodes behind it
+        Field("successors", Array(String)),  # the names of the downstream nodes
     ],
 )
 
@@ -64,7 +64,7 @@ StreamsGroupTopologyDescriptionUpdateResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+", default=None),
     ],

@@ -1,7 +1,4 @@
-"""SyncGroup (key 14): the leader hands in, each member takes its assignment.
-
-v3 static members (KIP-345), v4 flexible, v5 protocol type and name are checked (KIP-559).
-"""
+"""SyncGroup (key 14): distribute the leader's assignment to the members of a classic group."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ SyncGroupRequestAssignment = Group(
     "SyncGroupRequestAssignment",
     [
         Field("member_id", String),
-        Field("assignment", Bytes),  # for the member: of consumers an Assignment
+        Field("assignment", Bytes),  # for consumers: a ConsumerProtocolAssignment
     ],
 )
 
@@ -39,10 +36,10 @@ SyncGroupResponse = Message(
     versions="0-5",
     flexible="4+",
     fields=[
-        Field("throttle_time_ms", Int32, "1+"),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32, "1+"),
         Field("error_code", Int16),
         Field("protocol_type", String, "5+", nullable="0+", default=None),  # KIP-559
         Field("protocol_name", String, "5+", nullable="0+", default=None),
-        Field("assignment", Bytes),  # this member's
+        Field("assignment", Bytes),
     ],
 )

@@ -1,7 +1,7 @@
-"""TxnOffsetCommit (key 28): committed offsets as part of a transaction (KIP-98).
+"""TxnOffsetCommit (key 28): commit offsets within a transaction (KIP-98).
 
-v2 leader epochs (KIP-320), v3 flexible and fenced by the group's generation (KIP-447), v4 TRANSACTION_ABORTABLE, v5 adds
-the group to the transaction by itself (KIP-890), v6 topic ids and the errors of OffsetCommit (KIP-1319).
+v2 adds leader epochs (KIP-320), and v4 TRANSACTION_ABORTABLE. v5 adds the group to the transaction implicitly
+(KIP-890). v6 uses topic IDs and OffsetCommit's errors (KIP-1319).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ TxnOffsetCommitRequestPartition = Group(
         Field("partition_index", Int32),
         Field("committed_offset", Int64),
         Field("committed_leader_epoch", Int32, "2+", default=-1),
-        Field("committed_metadata", String, nullable="0+"),  # any text the client wants to find again
+        Field("committed_metadata", String, nullable="0+"),  # opaque to the broker
     ],
 )
 
@@ -38,7 +38,7 @@ TxnOffsetCommitRequest = Message(
         Field("group_id", String),
         Field("producer_id", Int64),
         Field("producer_epoch", Int16),
-        # of the consumer, with member_id: fences zombies (KIP-447)
+        # with member_id, fences zombie consumers (KIP-447)
         Field("generation_id_or_member_epoch", Int32, "3+", default=-1),
         Field("member_id", String, "3+"),
         Field("group_instance_id", String, "3+", nullable="0+", default=None),  # static membership (KIP-345)
@@ -70,7 +70,7 @@ TxnOffsetCommitResponse = Message(
     versions="0-6",
     flexible="3+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("topics", Array(TxnOffsetCommitResponseTopic)),
     ],
 )

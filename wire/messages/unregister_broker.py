@@ -1,4 +1,4 @@
-"""UnregisterBroker (key 64): the cluster forgets a broker (KIP-500)."""
+"""UnregisterBroker (key 64): remove a broker's registration (KIP-500)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ UnregisterBrokerResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
     ],

@@ -1,4 +1,4 @@
-"""UnregisterController (key 94): the cluster forgets a controller (KIP-1312)."""
+"""UnregisterController (key 94): remove a controller's registration (KIP-1312)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ UnregisterControllerResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
     ],

@@ -1,6 +1,6 @@
-"""UpdateFeatures (key 57): raise or lower finalized features (KIP-584).
+"""UpdateFeatures (key 57): upgrade or downgrade finalized features (KIP-584).
 
-v1 kinds of downgrade, validate_only (KIP-778), v2 one code for all (KIP-1022).
+v2 returns one error code for all features (KIP-1022).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ UpdateFeaturesRequest = Message(
     fields=[
         Field("timeout_ms", Int32, default=60000, kafka="timeoutMs"),
         Field("feature_updates", Array(FeatureUpdateKey)),
-        Field("validate_only", Bool, "1+"),  # check, but change nothing
+        Field("validate_only", Bool, "1+"),
     ],
 )
 
@@ -47,7 +47,7 @@ UpdateFeaturesResponse = Message(
     versions="0-2",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("error_message", String, nullable="0+"),
         Field("results", Array(UpdatableFeatureResult), "0-1"),

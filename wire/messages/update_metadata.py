@@ -1,7 +1,6 @@
-"""UpdateMetadata (key 6): the ZooKeeper controller tells brokers about topics and brokers.
+"""UpdateMetadata (key 6): send topic and broker metadata to a broker. Sent by the ZooKeeper controller.
 
-v1 several endpoints, v2 racks, v3 listener names, v4 offline replicas, v5 grouped by topic, broker epochs (KIP-380), v6
-flexible, v7 topic ids (KIP-516), v8 from KRaft controllers (KIP-866). Only brokers up to 3.9.
+v5 adds broker epochs (KIP-380), and v7 topic IDs (KIP-516). Removed in Kafka 4.0.
 """
 
 from __future__ import annotations
@@ -49,7 +48,7 @@ UpdateMetadataBroker = Group(
         Field("v0_host", String, "0"),
         Field("v0_port", Int32, "0"),
         Field("endpoints", Array(UpdateMetadataEndpoint), "1+"),
-        Field("rack", String, "2+", nullable="0+"),  # broker.rack
+        Field("rack", String, "2+", nullable="0+"),
     ],
 )
 
@@ -62,10 +61,10 @@ UpdateMetadataRequest = Message(
     fields=[
         Field("controller_id", Int32),
         Field("is_kraft_controller", Bool, "8+", kafka="isKRaftController"),  # KIP-866
-        Field("type", Int8, "8+", tag=0),  # 0: unknown, 1: some partitions, 2: all (KIP-866)
+        Field("type", Int8, "8+", tag=0),  # 0: unknown, 1: incremental, 2: full (KIP-866)
         Field("controller_epoch", Int32),
         Field("ungrouped_partition_states", Array(UpdateMetadataPartitionState), "0-4"),
-        Field("broker_epoch", Int64, "5+", default=-1),  # of the broker's registration; -1: unchecked
+        Field("broker_epoch", Int64, "5+", default=-1),  # -1: unchecked
         Field("topic_states", Array(UpdateMetadataTopicState), "5+"),
         Field("live_brokers", Array(UpdateMetadataBroker)),
     ],

@@ -1,4 +1,4 @@
-"""UpdateRaftVoter (key 82): a voter's new endpoints and versions (KIP-853)."""
+"""UpdateRaftVoter (key 82): update a voter's endpoints and supported versions (KIP-853)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ UpdateRaftVoterRequest = Message(
         Field("cluster_id", String, nullable="0+"),
         Field("current_leader_epoch", Int32),
         Field("voter_id", Int32),
-        Field("voter_directory_id", Uuid),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid),  # KIP-853
         Field("listeners", Array(Listener)),
         Field("kraft_version_feature", KRaftVersionFeature, kafka="KRaftVersionFeature"),
     ],
@@ -54,7 +54,7 @@ UpdateRaftVoterResponse = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("throttle_time_ms", Int32),  # how long a quota makes the client wait
+        Field("throttle_time_ms", Int32),
         Field("error_code", Int16),
         Field("current_leader", CurrentLeader, tag=0),
     ],

@@ -1,6 +1,6 @@
-"""Vote (key 52): a KRaft candidate asks for votes (KIP-595).
+"""Vote (key 52): request a vote in a KRaft election (KIP-595).
 
-v1 directory ids and endpoints (KIP-853), v2 pre-votes (KIP-996). The field names of v0 and v1 are those of 4.x.
+All versions use the field names of Kafka 4.x.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ RequestPartitionData = Group(
         Field("partition_index", Int32),
         Field("replica_epoch", Int32),
         Field("replica_id", Int32),
-        Field("replica_directory_id", Uuid, "1+"),  # log directory of the replica (KIP-853)
-        Field("voter_directory_id", Uuid, "1+"),  # log directory of the voter (KIP-853)
+        Field("replica_directory_id", Uuid, "1+"),  # KIP-853
+        Field("voter_directory_id", Uuid, "1+"),  # KIP-853
         Field("last_offset_epoch", Int32),
         Field("last_offset", Int64),
-        Field("pre_vote", Bool, "2+"),  # would you vote for me? changes nothing (KIP-996)
+        Field("pre_vote", Bool, "2+"),  # a non-binding vote (KIP-996)
     ],
 )
 

@@ -1,7 +1,4 @@
-"""WriteShareGroupState (key 85): new state of share partitions (KIP-932).
-
-v1 the count of delivered records (KIP-1226).
-"""
+"""WriteShareGroupState (key 85): update the state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ StateBatch = Group(
         Field("first_offset", Int64),
         Field("last_offset", Int64),
         Field("delivery_state", Int8),  # 0: available, 2: acknowledged, 4: archived
-        Field("delivery_count", Int16),  # times handed out
+        Field("delivery_count", Int16),
     ],
 )
 
@@ -21,10 +18,10 @@ PartitionData = Group(
     "PartitionData",
     [
         Field("partition", Int32),
-        Field("state_epoch", Int32),  # raised when a group's state is initialized anew
+        Field("state_epoch", Int32),  # incremented on reinitialization
         Field("leader_epoch", Int32),
         Field("start_offset", Int64),
-        # records behind the start offset that are done; -1: unknown (KIP-1226)
+        # completed records after the start offset; -1: unknown (KIP-1226)
         Field("delivery_complete_count", Int32, "1+", default=-1),
         Field("state_batches", Array(StateBatch)),
     ],

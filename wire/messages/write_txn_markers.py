@@ -1,7 +1,4 @@
-"""WriteTxnMarkers (key 27): a transaction coordinator ends transactions in partitions (KIP-98).
-
-v1 is flexible, v2 has transaction versions (KIP-1228).
-"""
+"""WriteTxnMarkers (key 27): write commit or abort markers to partitions (KIP-98)."""
 
 from __future__ import annotations
 
@@ -23,7 +20,7 @@ WritableTxnMarker = Group(
         Field("transaction_result", Bool),  # true: commit, false: abort
         Field("topics", Array(WritableTxnMarkerTopic)),
         Field("coordinator_epoch", Int32),  # fences coordinators that have been replaced
-        Field("transaction_version", Int8, "2+"),  # 2: a marker raises the producer's epoch (KIP-1228)
+        Field("transaction_version", Int8, "2+"),  # 2: the marker bumps the producer epoch (KIP-1228)
     ],
 )
 

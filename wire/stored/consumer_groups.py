@@ -1,8 +1,7 @@
-"""Consumer groups of the new protocol in __consumer_offsets (KIP-848): key types 3 to 8 and 16.
+"""Consumer group records in __consumer_offsets (KIP-848).
 
-A group is its epoch (3), the partition counts it was assigned with (4, up to 3.9), its members (5), the target assignment as
-a whole and for each member (6, 7), what each member holds now (8), and its resolved regular expressions (16). A record
-without value deletes.
+The key types are 3 (group epoch), 4 (partition counts, up to Kafka 3.9), 5 (member), 6 and 7 (target assignment of the
+group and of a member), 8 (current assignment) and 16 (resolved regular expression). A null value is a tombstone.
 """
 
 from __future__ import annotations
@@ -27,8 +26,8 @@ ConsumerGroupMetadataValue = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("epoch", Int32),  # of the group
-        Field("metadata_hash", Int64, tag=0),  # of the subscribed topics (KIP-1101); 0: none
+        Field("epoch", Int32),
+        Field("metadata_hash", Int64, tag=0),  # covers the subscribed topics (KIP-1101); 0: none
     ],
 )
 
@@ -115,7 +114,7 @@ ConsumerGroupMemberMetadataValue = Message(
         Field("subscribed_topic_regex", String, nullable="0+"),  # RE2
         Field("rebalance_timeout_ms", Int32, default=-1),  # -1: unset
         Field("server_assignor", String, nullable="0+"),
-        # if it speaks the classic protocol; else None, and that is written: an absent tag is an empty struct to Kafka
+        # None unless the member is classic. None is written, because Kafka reads an absent tag as an empty struct.
         Field("classic_member_metadata", ClassicMemberMetadata, nullable="0+", tag=0),
     ],
 )
@@ -191,7 +190,7 @@ TopicPartitions = Group(
     [
         Field("topic_id", Uuid),
         Field("partitions", Array(Int32)),
-        # Since when each is assigned; none: member_epoch.
+        # the epoch in which each partition was assigned; absent: member_epoch
         Field("assignment_epochs", Array(Int32), nullable="0+", tag=0),
     ],
 )
@@ -204,7 +203,7 @@ ConsumerGroupCurrentMemberAssignmentValue = Message(
     flexible="0+",
     fields=[
         Field("member_epoch", Int32),
-        Field("previous_member_epoch", Int32),  # fences answers that got lost
+        Field("previous_member_epoch", Int32),  # still accepted if a response was lost
         Field("state", Int8),  # MemberState: 0 stable, 1 unrevoked partitions, 2 unreleased partitions
         Field("assigned_partitions", Array(TopicPartitions)),
         Field("partitions_pending_revocation", Array(TopicPartitions)),
@@ -230,8 +229,8 @@ ConsumerGroupRegularExpressionValue = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("topics", Array(String)),  # that match
-        Field("version", Int64),  # offset of the metadata that it was resolved with
+        Field("topics", Array(String)),  # the matching topics
+        Field("version", Int64),  # the metadata offset at resolution
         Field("timestamp", Int64),
     ],
 )

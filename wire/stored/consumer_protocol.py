@@ -1,7 +1,7 @@
-"""What consumers of a classic group tell each other through JoinGroup and SyncGroup.
+"""The subscription and assignment that classic consumers embed in JoinGroup and SyncGroup.
 
-In front of each stands its version, an int16; who meets a newer one reads it as the newest known. No version is flexible.
-The broker looks inside only to tell which topics a group consumes.
+Each is prefixed with an int16 version. A reader treats an unknown version as the newest that it knows. The broker
+parses them to find a group's subscribed topics.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ ConsumerProtocolSubscription = Message(
     flexible="none",
     fields=[
         Field("topics", Array(String)),
-        Field("user_data", Bytes, nullable="0+", default=None),  # the assignor's own
-        Field("owned_partitions", Array(TopicPartition), "1+"),  # what it holds now (KIP-429)
-        Field("generation_id", Int32, "2+", default=-1),  # of what it holds (KIP-792); -1: unknown
+        Field("user_data", Bytes, nullable="0+", default=None),  # opaque data of the assignor
+        Field("owned_partitions", Array(TopicPartition), "1+"),  # KIP-429
+        Field("generation_id", Int32, "2+", default=-1),  # for owned_partitions (KIP-792); -1: unknown
         Field("rack_id", String, "3+", nullable="0+", default=None),  # KIP-881
     ],
 )
@@ -39,6 +39,6 @@ ConsumerProtocolAssignment = Message(
     flexible="none",
     fields=[
         Field("assigned_partitions", Array(TopicPartition)),
-        Field("user_data", Bytes, nullable="0+", default=None),  # the assignor's own
+        Field("user_data", Bytes, nullable="0+", default=None),  # opaque data of the assignor
     ],
 )

@@ -1,6 +1,6 @@
-"""Control records, which stand in the log among the data and end transactions or rule a KRaft quorum.
+"""Control records: transaction markers and KRaft quorum records.
 
-The key of each says its type, behind a version; most values hold their version as a first field.
+The key holds a version and the type. Most values have their version as the first field.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Voter = Group(
     "Voter",
     [
         Field("voter_id", Int32),
-        Field("voter_directory_id", Uuid, "1+"),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid, "1+"),  # KIP-853
     ],
 )
 
@@ -108,7 +108,7 @@ VotersVoter = Group(
     "Voter",
     [
         Field("voter_id", Int32),
-        Field("voter_directory_id", Uuid),  # log directory of the voter (KIP-853)
+        Field("voter_directory_id", Uuid),  # KIP-853
         Field("endpoints", Array(Endpoint)),
         Field("kraft_version_feature", KRaftVersionFeature, kafka="KRaftVersionFeature"),
     ],

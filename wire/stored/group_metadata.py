@@ -1,8 +1,4 @@
-"""Classic groups in __consumer_offsets: key type 2.
-
-Value v1 has rebalance timeouts, v2 the time of the last state change, v3 static members (KIP-345), v4 is flexible. A record
-without value deletes the group.
-"""
+"""Classic group records in __consumer_offsets: key type 2. A null value deletes the group."""
 
 from __future__ import annotations
 
@@ -45,8 +41,8 @@ GroupMetadataValue = Message(
         Field("protocol_type", String, kafka="protocolType"),
         Field("generation", Int32, kafka="generation"),
         Field("protocol", String, nullable="0+", kafka="protocol"),  # the assignor; null while there is none
-        Field("leader", String, nullable="0+", kafka="leader"),  # member id
-        # ms, when it entered its state; -1: unknown
+        Field("leader", String, nullable="0+", kafka="leader"),  # a member ID
+        # ms; -1: unknown
         Field("current_state_timestamp", Int64, "2+", default=-1, kafka="currentStateTimestamp"),
         Field("members", Array(MemberMetadata), kafka="members"),
     ],

@@ -1,7 +1,7 @@
 """Committed offsets in __consumer_offsets.
 
-The key is of type 0 or 1 (both mean the same; 1 is written), a record without value deletes the offset. Value v1 had an
-expiry of its own (OffsetCommit v2 to v4), v3 leader epochs (KIP-320), v4 is flexible, with the topic's id.
+Key types 0 and 1 are equivalent, and 1 is written. A null value deletes the offset. Only value v1, for OffsetCommit v2
+to v4, has an expiry time.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ OffsetCommitValue = Message(
     flexible="4+",
     fields=[
         Field("offset", Int64, kafka="offset"),
-        # of the last record consumed; -1: unknown (KIP-320)
+        # the last consumed record's; -1: unknown (KIP-320)
         Field("leader_epoch", Int32, "3+", default=-1, kafka="leaderEpoch"),
         Field("metadata", String, kafka="metadata"),
         Field("commit_timestamp", Int64, kafka="commitTimestamp"),  # ms
-        # ms; -1: by offsets.retention.minutes
+        # ms; -1: offsets.retention.minutes applies
         Field("expire_timestamp", Int64, "1", default=-1, kafka="expireTimestamp"),
-        # tells a topic from a later one of the same name
+        # distinguishes a recreated topic
         Field("topic_id", Uuid, "4+", tag=0, kafka="topicId"),
     ],
 )

@@ -1,4 +1,4 @@
-"""Who a request comes from, as Envelope carries it (KIP-590); in front stands its version, an int16."""
+"""The principal of a request in an Envelope (KIP-590), prefixed with an int16 version."""
 
 from __future__ import annotations
 

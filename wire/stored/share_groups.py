@@ -1,6 +1,6 @@
-"""Share groups in __consumer_offsets (KIP-932): key types 9 to 15.
+"""Share group records in __consumer_offsets (KIP-932): key types 9 to 15.
 
-Type 9 is an early form that only 3.9 has. The state of the partitions stands elsewhere: see share_state.
+Type 9 is a preview that only Kafka 3.9 has. share_state.py has the state of share partitions.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ ShareGroupMetadataValue = Message(
     flexible="0+",
     fields=[
         Field("epoch", Int32),
-        Field("metadata_hash", Int64),  # of the subscribed topics (KIP-1101)
+        Field("metadata_hash", Int64),  # covers the subscribed topics (KIP-1101)
     ],
 )
 

@@ -1,4 +1,4 @@
-"""State of share partitions in __share_group_state (KIP-932): key type 0 is a snapshot, 1 a change to it."""
+"""Share partition state in __share_group_state (KIP-932): key type 0 is a snapshot, and 1 an update."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ StateBatch = Group(
         Field("first_offset", Int64),
         Field("last_offset", Int64),
         Field("delivery_state", Int8),  # 0: available, 2: acknowledged, 4: archived
-        Field("delivery_count", Int16),  # times handed out
+        Field("delivery_count", Int16),
     ],
 )
 
@@ -34,11 +34,11 @@ ShareSnapshotValue = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("snapshot_epoch", Int32),  # counted up with each snapshot
-        Field("state_epoch", Int32),  # raised when a group's state is initialized anew
+        Field("snapshot_epoch", Int32),  # incremented with each snapshot
+        Field("state_epoch", Int32),  # incremented on reinitialization
         Field("leader_epoch", Int32),
         Field("start_offset", Int64),
-        # records behind the start offset that are done; -1: unknown (KIP-1226)
+        # completed records after the start offset; -1: unknown (KIP-1226)
         Field("delivery_complete_count", Int32, tag=0, default=-1),
         Field("create_timestamp", Int64),
         Field("write_timestamp", Int64),
@@ -66,10 +66,10 @@ ShareUpdateValue = Message(
     versions="0",
     flexible="0+",
     fields=[
-        Field("snapshot_epoch", Int32),  # of the snapshot that it changes
+        Field("snapshot_epoch", Int32),  # identifies the updated snapshot
         Field("leader_epoch", Int32),  # -1: unchanged
         Field("start_offset", Int64),  # -1: unchanged
-        # records behind the start offset that are done; -1: unknown (KIP-1226)
+        # completed records after the start offset; -1: unknown (KIP-1226)
         Field("delivery_complete_count", Int32, tag=0, default=-1),
         Field("state_batches", Array(StateBatch)),
     ],

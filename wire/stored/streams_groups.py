@@ -1,4 +1,4 @@
-"""Streams groups in __consumer_offsets (KIP-1071): key types 17 and 19 to 23."""
+"""Streams group records in __consumer_offsets (KIP-1071): key types 17 and 19 to 23."""
 
 from __future__ import annotations
 
@@ -31,11 +31,10 @@ StreamsGroupMetadataValue = Message(
     flexible="0+",
     fields=[
         Field("epoch", Int32),
-        Field("metadata_hash", Int64),  # of the topology's topics (KIP-1101)
+        Field("metadata_hash", Int64),  # covers the topology's topics (KIP-1101)
         Field("validated_topology_epoch", Int32, tag=0, default=-1),  # -1: none yet
-        # what the last assignment was made with
         Field("last_assignment_configs", Array(LastAssignmentConfig), nullable="0+", tag=1),
-        # epochs of the topology whose description the plugin has taken or refused for good (KIP-1331); -1: none
+        # the topology epochs whose description the plugin stored or permanently rejected (KIP-1331); -1: none
         Field("stored_description_topology_epoch", Int32, tag=2, default=-1),
         Field("failed_description_topology_epoch", Int32, tag=3, default=-1),
     ],
@@ -80,13 +79,13 @@ StreamsGroupMemberMetadataValue = Message(
         Field("rack_id", String, nullable="0+"),
         Field("client_id", String),
         Field("client_host", String),
-        # how long members have to join again; -1: the session timeout
+        # -1: unset
         Field("rebalance_timeout_ms", Int32, default=-1),
         Field("topology_epoch", Int32),
-        Field("process_id", String),  # one per instance of the application
-        # where other instances can query its state
+        Field("process_id", String),  # unique per application instance
+        # for interactive queries
         Field("user_endpoint", Endpoint, nullable="0+", default=None),
-        Field("client_tags", Array(KeyValue)),  # rack and zone tags of the instance
+        Field("client_tags", Array(KeyValue)),  # such as rack and zone
     ],
 )
 

@@ -1,4 +1,4 @@
-"""The .txnindex file of a segment: one entry for each aborted transaction that ended in it, behind an int16 version."""
+"""An entry of a segment's .txnindex file: one aborted transaction, prefixed with an int16 version."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ AbortedTxn = Message(
     fields=[
         Field("producer_id", Int64),
         Field("first_offset", Int64),
-        Field("last_offset", Int64),  # of the marker
+        Field("last_offset", Int64),  # the abort marker's offset
         Field("last_stable_offset", Int64),  # when the marker was written
     ],
 )

@@ -1,7 +1,4 @@
-"""Transactions in __transaction_state (KIP-98): key type 0.
-
-Value v1 is flexible and keeps the producer ids before and after (KIP-890). A record without value deletes.
-"""
+"""Transaction records in __transaction_state (KIP-98): key type 0. A null value is a tombstone."""
 
 from __future__ import annotations
 
@@ -35,7 +32,8 @@ TransactionLogValue = Message(
     fields=[
         Field("producer_id", Int64),
         Field("previous_producer_id", Int64, "1+", tag=0, default=-1),  # -1: none (KIP-360)
-        Field("next_producer_id", Int64, "1+", tag=1, default=-1),  # when epochs run out; -1: none (KIP-890)
+        # used after epoch overflow; -1: none (KIP-890)
+        Field("next_producer_id", Int64, "1+", tag=1, default=-1),
         Field("producer_epoch", Int16),
         Field("next_producer_epoch", Int16, "1+", tag=3, default=-1),
         Field("transaction_timeout_ms", Int32),

@@ -1,11 +1,12 @@
-"""The tool of `python -m wire`: messages read byte by byte, for people. No broker imports it.
+"""The `python -m wire` tool, which shows messages byte by byte. Only `pykbroker tap` imports it.
 
-trace      where each field of a message stands in its bytes: one walk over the resolved declaration
-unfold     what stands inside `records`: batches, and the records in them
-decoding   frames, headers and bodies; streams, and answers paired with their requests
-hexinput   bytes from what people paste: hex in any dress, dumps, captures
-table      the traced pieces as columns, and an error under its byte
-jsonform   the same as JSON, and back
-layout     declarations as columns
-cli        arguments
+cli              commands and options
+hex_input        bytes from hex strings, dumps and captures
+decoding         frames, headers and bodies
+streams          requests paired with their responses
+trace            the byte range of each field
+record_batches   the contents of `records` fields (formats v0 and v1: message_sets)
+table            output as a table (with explanations from notes.py)
+json_format      output as JSON, and encoding from it (for `records`: records_json)
+layout           declarations as tables
 """

@@ -1,6 +1,6 @@
-"""The arguments of `python -m wire`, and what each command prints.
+"""The commands of `python -m wire`.
 
-Exit codes: 0 done; 1 the input is not what it should be (what could be read is printed all the same); 2 wrong usage.
+Exit codes: 0 for success, 1 for invalid input (the readable part is still printed), 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -28,78 +28,75 @@ EXAMPLES = """\
 examples:
   python -m wire show Fetch --version 12
   python -m wire decode 0000001300120003000000010002636c00037831023100
-  python -m wire decode --response Metadata --version 12 --file answer.hex
-  python -m wire decode --stream requests.bin --replies replies.bin
+  python -m wire decode --response Metadata --version 12 --file response.hex
+  python -m wire decode --stream requests.bin --replies responses.bin
   python -m wire decode --json --file request.hex | python -m wire encode
-docs/wire.md has more."""
+See docs/wire.md for more."""
 
 
 def parser() -> argparse.ArgumentParser:
-    """All commands and options."""
-    made = argparse.ArgumentParser(
+    root = argparse.ArgumentParser(
         prog="python -m wire",
-        description="Kafka's protocol, as it is declared here: what messages look like, and what bytes mean.",
+        description="Show the layout of Kafka protocol messages, and decode or encode them.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    commands = made.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    command = commands.add_parser("apis", help="list the APIs: keys, versions, headers")
-    command.add_argument("--json", action="store_true", help="as data")
+    commands = root.add_subparsers(dest="command", required=True, metavar="COMMAND")
+    command = commands.add_parser("apis", help="list the APIs with their keys, versions and header versions")
+    command.add_argument("--json", action="store_true", help="print JSON")
 
-    command = commands.add_parser("show", help="show what a message looks like")
-    command.add_argument("name", help="FetchRequest; Fetch or 1 for request and response")
-    command.add_argument("--version", type=int, help="as this version writes it; without, all versions")
-    command.add_argument(
-        "--header", action="store_true", help="with the header that stands in front (needs --version)"
-    )
+    command = commands.add_parser("show", help="show the fields of a message")
+    command.add_argument("name", help="a message (FetchRequest), or an API name or key (Fetch, 1)")
+    command.add_argument("--version", type=int, help="show the wire layout of this version only")
+    command.add_argument("--header", action="store_true", help="include the header (requires --version)")
 
-    command = commands.add_parser("schema", help="print declarations, all unless named")
-    command.add_argument("name", nargs="*", help="messages, as FetchRequest")
-    command.add_argument("--json", action="store_true", help="in the form of Kafka's message definitions")
+    command = commands.add_parser("schema", help="print message declarations")
+    command.add_argument("name", nargs="*", help="messages, such as FetchRequest (default: all)")
+    command.add_argument("--json", action="store_true", help="use the format of Kafka's message definitions")
 
-    command = commands.add_parser("decode", help="tell what bytes mean")
-    command.add_argument("hex", nargs="*", help="hex in any form; without, and without --file, stdin is read")
-    command.add_argument("--file", help="hex, a hex dump or raw bytes; - for stdin")
-    what = command.add_mutually_exclusive_group()
-    what.add_argument(
-        "--request", action="store_true", help="the bytes are a request (so it is taken unless said)"
+    command = commands.add_parser("decode", help="decode bytes field by field")
+    command.add_argument("hex", nargs="*", help="the bytes in hex (default: read --file or stdin)")
+    command.add_argument("--file", help="a file with hex, a hex dump or raw bytes; - for stdin")
+    input_kind = command.add_mutually_exclusive_group()
+    input_kind.add_argument("--request", action="store_true", help="decode a request (the default)")
+    input_kind.add_argument(
+        "--response", metavar="API", help="decode a response of this API name or key (requires --version)"
     )
-    what.add_argument(
-        "--response", metavar="API", help="an answer of this API (name or key); needs --version"
+    input_kind.add_argument(
+        "--message", metavar="NAME", help="decode a body without a header, or a stored key or value"
     )
-    what.add_argument(
-        "--message", metavar="NAME", help="a bare body, or a stored key or value; see --version"
-    )
-    what.add_argument("--stream", metavar="FILE", help="requests of one connection, one after the other")
-    command.add_argument("--replies", metavar="FILE", help="with --stream: the answers of that connection")
+    input_kind.add_argument("--stream", metavar="FILE", help="decode all requests of one connection")
+    command.add_argument("--replies", metavar="FILE", help="that connection's responses (requires --stream)")
     command.add_argument(
         "--version",
         type=int,
-        help="of the message; without it, a stored key or value has it in front, an int16",
+        help="the message version (default for a stored key or value: its int16 prefix)",
     )
-    command.add_argument("--length", choices=FRAMED, default="auto", help="whether a length stands in front")
     command.add_argument(
-        "--json", action="store_true", help="as JSON, which encode takes; of a stream one a line"
+        "--length", choices=FRAMED, default="auto", help="whether the bytes start with a length prefix"
     )
-    command.add_argument("--paths", action="store_true", help="each field with its full path, for grep")
+    command.add_argument(
+        "--json", action="store_true", help="print JSON for encode; with --stream, one line per message"
+    )
+    command.add_argument("--paths", action="store_true", help="print each field's full path, for grep")
 
-    command = commands.add_parser("encode", help="make bytes of the JSON that decode prints")
-    command.add_argument("--file", default="-", help="one message or many; - for stdin, which is the default")
-    command.add_argument("--raw", action="store_true", help="write bytes and not hex")
-    return made
+    command = commands.add_parser("encode", help="encode the JSON that decode prints")
+    command.add_argument("--file", default="-", help="a file with one or more messages (default: stdin)")
+    command.add_argument("--raw", action="store_true", help="write raw bytes instead of hex")
+    return root
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run one command; the exit code."""
+    """Run one command and return the exit code."""
     options_parser = parser()
     options = options_parser.parse_args(arguments)
-    if fault := wrong_usage(options):
-        options_parser.error(fault)
+    if problem := usage_error(options):
+        options_parser.error(problem)
     try:
         code = COMMANDS[options.command](options)
         sys.stdout.flush()
     except BrokenPipeError:
-        # who reads our output has enough; keep the interpreter from complaining at its end
+        # The reader closed the pipe. Keep the interpreter's final flush from reporting that again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     except WireError as error:
@@ -111,20 +108,20 @@ def main(arguments: list[str] | None = None) -> int:
     return code
 
 
-def wrong_usage(options: argparse.Namespace) -> str:
-    """What does not go together, or nothing."""
+def usage_error(options: argparse.Namespace) -> str:
+    """Return the error for an invalid combination of options, or ""."""
     if options.command == "show" and options.header and options.version is None:
-        return "--header needs --version: the header depends on it"
+        return "--header requires --version, which determines the header version"
     if options.command != "decode":
         return ""
     if options.response and options.version is None:
-        return "--response needs --version: an answer does not say which it is"
+        return "--response requires --version, because a response does not contain its version"
     if options.version is not None and not (options.response or options.message):
-        return "--version goes with --response or --message: a request says its own"
+        return "--version requires --response or --message; a request contains its own version"
     if options.replies and not options.stream:
-        return "--replies goes with --stream"
+        return "--replies requires --stream"
     if options.hex and (options.file or options.stream):
-        return "give the bytes as arguments or as a file"
+        return "give the bytes either as arguments or in a file, not both"
     return ""
 
 
@@ -166,38 +163,38 @@ def decode(options: argparse.Namespace) -> int:
     data = read_hex(" ".join(options.hex)) if options.hex else read_input(read_file(options.file or "-"))
     if not data:
         raise WireError("there are no bytes to decode")
-    return show(_decoded(data, options), options)
+    return show(_decode_input(data, options), options)
 
 
-def _decoded(data: bytes, options: argparse.Namespace) -> Decoded:
+def _decode_input(data: bytes, options: argparse.Namespace) -> Decoded:
     if options.message:
-        return decode_body(data, _one(options.message), _body_version(options))
+        return decode_body(data, _find_message(options.message), _body_version(options))
     if options.response:
-        return decode_response(data, _response(options.response), options.version, FRAMED[options.length])
+        return decode_response(
+            data, _find_response(options.response), options.version, FRAMED[options.length]
+        )
     return decode_request(data, FRAMED[options.length])
 
 
-def _one(name: str) -> Message:
+def _find_message(name: str) -> Message:
     found = layout.find(name)
     if len(found) > 1:
-        raise WireError(f"{found[0].name} or {found[1].name}?")
+        raise WireError(f"{name} is ambiguous; use {found[0].name} or {found[1].name}")
     return found[0]
 
 
-def _response(name: str) -> Message:
+def _find_response(name: str) -> Message:
     found = layout.find(name)[-1]
     if found.kind != "response":
-        raise WireError(f"{found.name} is no response")
+        raise WireError(f"{found.name} is not a response")
     return found
 
 
 def _body_version(options: argparse.Namespace) -> int | None:
-    """The version that was given; None: it stands in front of the bytes."""
-    message = _one(options.message)
+    """Return the value of --version. None means that the bytes start with the version."""
+    message = _find_message(options.message)
     if options.version is None and message.kind not in ("key", "value", "data"):
-        raise WireError(
-            f"{message.name} does not say its version: give --version (it has {message.versions})"
-        )
+        raise WireError(f"{message.name} does not contain its version; give --version ({message.versions})")
     version: int | None = options.version
     return version
 
@@ -205,51 +202,53 @@ def _body_version(options: argparse.Namespace) -> int | None:
 def decode_stream(options: argparse.Namespace) -> int:
     code, number = 0, 0
     replies = Replies(read_input(read_file(options.replies))) if options.replies else None
-    for number, found in enumerate(exchanges(read_input(read_file(options.stream)), replies), 1):
-        code |= show(found.request, options, f"#{number} at byte {found.request_at}: ")
-        if found.reply:
-            code |= show(found.reply, options, f"reply to #{number} at byte {found.reply_at}: ")
+    for number, exchange in enumerate(exchanges(read_input(read_file(options.stream)), replies), 1):
+        code |= show(exchange.request, options, f"#{number} at byte {exchange.request_at}: ")
+        if exchange.reply:
+            code |= show(exchange.reply, options, f"response to #{number} at byte {exchange.reply_at}: ")
         elif replies and not options.json:
-            print(f"no reply to #{number}\n")
+            print(f"no response to #{number}\n")
     for frame in replies.left() if replies else ():
         code = 1
-        text = f"reply at byte {frame.at}: its correlation id {frame.correlation_id} is of no request that is left"
+        text = (
+            f"response at byte {frame.at}: correlation ID {frame.correlation_id} matches no pending request"
+        )
         print(f"python -m wire: {text}", file=sys.stderr)
     return code
 
 
-def show(decoded: Decoded, options: argparse.Namespace, before: str = "") -> int:
-    """Print one message; 1 if something is wrong with it."""
+def show(decoded: Decoded, options: argparse.Namespace, prefix: str = "") -> int:
+    """Print one message. Return 1 if it has errors, and 0 otherwise."""
     problems = [(decoded.error, decoded.data)] if decoded.error else []
     problems += faults(decoded)  # type: ignore[arg-type]
     if options.json:
-        print(json.dumps(to_json(decoded), indent=None if before else 1, ensure_ascii=False))
+        print(json.dumps(to_json(decoded), indent=None if prefix else 1, ensure_ascii=False))
     else:
         lines = table.lines_of(decoded, options.paths)
-        print(before + next(lines))
+        print(prefix + next(lines))
         print_lines(lines)
-    sys.stdout.flush()  # before the errors, where both go to one terminal
+    sys.stdout.flush()  # Keep the errors after the table on a terminal.
     for error, data in problems:
-        context = "" if data is decoded.data else "unpacked records"
+        context = "" if data is decoded.data else "decompressed records"
         for line in table.error_lines(error, data, context or decoded.title):
             print(line, file=sys.stderr)
-    if before and not options.json:
+    if prefix and not options.json:
         print()
     return 1 if problems else 0
 
 
 def encode(options: argparse.Namespace) -> int:
     for data in _documents(read_file(options.file)):
-        made = to_bytes(data)
+        encoded = to_bytes(data)
         if options.raw:
-            sys.stdout.buffer.write(made)
+            sys.stdout.buffer.write(encoded)
         else:
-            print(made.hex())
+            print(encoded.hex())
     return 0
 
 
 def _documents(data: bytes) -> Iterator[Any]:
-    """The JSON values of a text, one after the other; an array is what it holds."""
+    """Yield consecutive JSON values, flattening top-level arrays."""
     decoder = json.JSONDecoder()
     try:
         text = text_of(data)
@@ -264,7 +263,6 @@ def _documents(data: bytes) -> Iterator[Any]:
 
 
 def read_file(name: str) -> bytes:
-    """The bytes of a file, or of stdin."""
     return sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
 
 

@@ -1,12 +1,11 @@
-"""Bytes from what people paste.
+r"""Extract bytes from pasted hex.
 
-Plain hex in any dress (spaces, line ends, 0x, \\x, commas, colons, quotes), the dumps of xxd, hexdump -C, plain hexdump
-(whose words are little-endian), od -A x -t x1, tcpdump -x and -X, and Wireshark's "copy as hex dump". Input with bytes that
-no text has is taken as it is.
+Supported are plain hex (with whitespace, 0x, \x, commas, colons or quotes), xxd, hexdump with or without -C, od -A x -t
+x1, tcpdump -x and -X, and Wireshark's hex dump. Binary input is returned unchanged.
 
-In a dump every line begins with its offset, and the next line's offset tells how many bytes a line holds, so that letters
-beside the bytes are not read as hex; only the last line is judged by its gaps. Of tcpdump's packets the payload of TCP is
-taken; what they hold must not be lost or out of order.
+In a dump, the next line's offset gives the number of bytes in a line, so the ASCII column is not mistaken for hex. Only
+the last line is delimited by its spacing. From tcpdump, the TCP payloads are concatenated, so packets must be complete
+and in order.
 """
 
 from __future__ import annotations
@@ -18,8 +17,7 @@ from itertools import pairwise
 from wire.errors import WireError
 from wire.saved_text import marked_text
 
-TEXT = frozenset(range(32, 127)) | {9, 10, 13}
-MAX_LINE = 32  # bytes in the last line of a dump
+TEXT_BYTES = frozenset(range(32, 127)) | {9, 10, 13}
 
 _TCPDUMP = re.compile(r"\s*0x([0-9a-f]{4,8}):\s\s?(.*)", re.IGNORECASE)
 _COLON = re.compile(r"\s*(?:0x)?([0-9a-f]{4,16}):\s+(.*)", re.IGNORECASE)
@@ -28,11 +26,11 @@ _OD = re.compile(r"\s*([0-9a-f]{6,8})((?:\s+[0-9a-f]{2})*)\s*", re.IGNORECASE)
 _WORDS = re.compile(r"([0-9a-f]{7,8})((?:\s+[0-9a-f]{4})*)\s*", re.IGNORECASE)
 _GROUP = re.compile(r"\s*([0-9a-f]{2}(?:[0-9a-f]{2})?)(?![0-9a-f])", re.IGNORECASE)
 
-Line = tuple[int, str]  # offset, what stands behind it
+Line = tuple[int, str]  # The offset and the rest of the line.
 
 
 def read_input(data: bytes) -> bytes:
-    """The bytes that `data` means: hex text in any form, or itself. Raises: WireError."""
+    """Decode `data` if it is hex text, and return it unchanged if it is binary."""
     if is_text(data):
         return read_hex(data.decode())
     with contextlib.suppress(ValueError):
@@ -43,36 +41,38 @@ def read_input(data: bytes) -> bytes:
 
 
 def is_text(data: bytes) -> bool:
-    """Whether there are only bytes that a hex text may have; no message of Kafka's is without a zero byte."""
-    return TEXT.issuperset(data)
+    """Return whether `data` is ASCII text. Every Kafka message contains a zero byte, so none qualifies."""
+    return TEXT_BYTES.issuperset(data)
 
 
 def read_hex(text: str) -> bytes:
-    """The bytes of a hex text. Raises: WireError that names line and column of what is no hex."""
+    """Decode plain hex or a dump. Raises WireError with the position of invalid input."""
     lines = [line for line in text.splitlines() if line.strip()]
     packets = [_split(_TCPDUMP, line) for line in lines]
     if any(packets):
-        return b"".join(tcp_payload(_dump(part)) for part in _blocks([line for line in packets if line]))
+        return b"".join(
+            tcp_payload(_decode_dump(part)) for part in _split_packets([line for line in packets if line])
+        )
     if any(line.strip() == "*" for line in lines):
-        raise WireError("a dump with `*` for repeated lines leaves bytes out; dump it again with hexdump -v")
+        raise WireError("the dump omits repeated lines (`*`); create it again with hexdump -v")
     for form in (_COLON, _GAP, _OD):
-        dump = _lines(form, lines)
+        dump = _split_dump(form, lines)
         if dump:
-            return _dump(dump)
-    words = _lines(_WORDS, lines)
+            return _decode_dump(dump)
+    words = _split_dump(_WORDS, lines)
     if words and len(words) > 1:
         swapped = b"".join(bytes.fromhex(word)[::-1] for _, rest in words for word in rest.split())
-        return swapped[: words[-1][0]]  # an odd byte at the end was filled up to a word
-    return _plain(text)
+        return swapped[: words[-1][0]]  # hexdump pads an odd last byte to a little-endian word.
+    return _decode_plain(text)
 
 
 def _split(form: re.Pattern[str], line: str) -> Line | None:
-    found = form.fullmatch(line)
-    return (int(found[1], 16), found[2] or "") if found else None
+    matched = form.fullmatch(line)
+    return (int(matched[1], 16), matched[2] or "") if matched else None
 
 
-def _lines(form: re.Pattern[str], lines: list[str]) -> list[Line]:
-    """The lines of a dump of that form, or none if it is not one: offsets begin at zero and fit what stands there."""
+def _split_dump(form: re.Pattern[str], lines: list[str]) -> list[Line]:
+    """Split the lines of a dump. Return [] unless all match `form` and their offsets ascend evenly from zero."""
     split = [_split(form, line) for line in lines]
     dump = [line for line in split if line]
     if len(dump) < len(lines) or not dump or dump[0][0] != 0 or not _GROUP.match(dump[0][1]):
@@ -84,8 +84,8 @@ def _lines(form: re.Pattern[str], lines: list[str]) -> list[Line]:
     return dump if steady else []
 
 
-def _blocks(dump: list[Line]) -> list[list[Line]]:
-    """tcpdump's packets: each begins at offset zero."""
+def _split_packets(dump: list[Line]) -> list[list[Line]]:
+    """Split tcpdump's output into packets, each of which starts at offset zero."""
     blocks: list[list[Line]] = []
     for line in dump:
         if line[0] == 0 or not blocks:
@@ -94,38 +94,36 @@ def _blocks(dump: list[Line]) -> list[list[Line]]:
     return blocks
 
 
-def _dump(dump: list[Line]) -> bytes:
+def _decode_dump(dump: list[Line]) -> bytes:
     out = bytearray()
     for (offset, rest), (after, _) in pairwise(dump):
-        out += _groups(rest, after - offset, offset)
+        out += _decode_line(rest, after - offset, offset)
     offset, rest = dump[-1]
-    return bytes(out + _groups(rest, None, offset))
+    return bytes(out + _decode_line(rest, None, offset))
 
 
-def _groups(rest: str, count: int | None, offset: int) -> bytes:
-    """The bytes of one line; count None: the last line, which ends at a wide gap or at what is no hex."""
+def _decode_line(rest: str, count: int | None, offset: int) -> bytes:
+    """Decode `count` bytes of a line. If `count` is None, stop at a wide gap or at non-hex text."""
     out = bytearray()
     pos = 0
     while count is None or len(out) < count:
-        found = _GROUP.match(rest, pos)
-        if found is None:
+        matched = _GROUP.match(rest, pos)
+        if matched is None:
             if count is None:
                 break
-            raise WireError(
-                f"the dump's line at offset {offset:#x} holds {len(out)} bytes, and {count} were expected"
-            )
-        gap = found.start(1) - pos
+            raise WireError(f"the dump's line at offset {offset:#x} has {len(out)} bytes; expected {count}")
+        gap = matched.start(1) - pos
         if count is None and out and (gap > 2 or len(out) >= 16):
             break
-        if count is None and gap == 2 and len(found[1]) != 2:
+        if count is None and gap == 2 and len(matched[1]) != 2:
             break
-        out += bytes.fromhex(found[1])
-        pos = found.end()
+        out += bytes.fromhex(matched[1])
+        pos = matched.end()
     return bytes(out)
 
 
 def tcp_payload(packet: bytes) -> bytes:
-    """What a packet of IP and TCP carries; anything else as it is."""
+    """Return the payload of a TCP/IP packet, and any other data unchanged."""
     start = 0
     if len(packet) >= 20 and packet[0] >> 4 == 4 and packet[9] == 6:
         start, end = (packet[0] & 15) * 4, int.from_bytes(packet[2:4], "big")
@@ -136,8 +134,8 @@ def tcp_payload(packet: bytes) -> bytes:
     return packet[start + (packet[start + 12] >> 4) * 4 : end]
 
 
-def _plain(text: str) -> bytes:
-    cleaned = re.sub(r"0[xX]|\\x|b(?=['\"])", lambda found: " " * len(found[0]), text)
+def _decode_plain(text: str) -> bytes:
+    cleaned = re.sub(r"0[xX]|\\x|b(?=['\"])", lambda matched: " " * len(matched[0]), text)
     digits = []
     for number, line in enumerate(cleaned.splitlines(), 1):
         for column, letter in enumerate(line, 1):
@@ -146,5 +144,5 @@ def _plain(text: str) -> bytes:
             elif letter not in " \t,:;\"'[]{}()":
                 raise WireError(f"neither hex nor a dump: {letter!r} in line {number}, column {column}")
     if len(digits) % 2:
-        raise WireError(f"{len(digits)} hex digits: there should be two for each byte")
+        raise WireError(f"odd number of hex digits ({len(digits)}); each byte needs two")
     return bytes.fromhex("".join(digits))

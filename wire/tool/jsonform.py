@@ -1,18 +1,17 @@
-"""Messages as JSON, and back to the same bytes.
+"""Convert messages to JSON, and back to the same bytes.
 
     {"message": "FetchRequest", "version": 12, "framed": true,
      "header": {"request_api_key": 1, ..., "client_id": "me"},
      "body": {"max_wait_ms": 500, "topics": [...], "unknown_tags": {"9": {"hex": "00ff"}}}}
 
-`framed`: a length stands in front. Without `header` the body is bare; `"prefixed": true`: its version stands in front. A
-tagged field that was not written is left out. Names are those of the declarations, as error messages have them.
+`framed` adds a length prefix, and `prefixed` an int16 version. `header` is optional. Absent tagged fields are omitted.
 
-Bytes are {"text": "orders"} where they are printable UTF-8, else {"hex": "00ff"}; {"base64": "AP8="} is taken too. A uuid is
-written as Kafka's tools do (22 letters of base64); the form with dashes is taken too. A number that JSON has no word for
-(NaN, infinity) is {"hex": ...} of its bytes. `wire.tool.recordsform` tells what is in `records`.
+Bytes are {"text": "orders"} if they are printable UTF-8, or else {"hex": "00ff"}; input may also use {"base64":
+"AP8="}. A UUID is 22 base64 characters, as in Kafka's tools; input may also use dashes. NaN and infinity are {"hex":
+...}.
 
-One rule makes the way back exact: what the fields alone would not give again (a varint longer than it need be, bytes behind
-the message, input that ends early) stands beside them as `raw`, in hex, and if there is a `raw`, it is what counts.
+If the fields cannot reproduce the input (an overlong varint, trailing bytes, a truncated message), `raw` holds the
+bytes in hex. It takes precedence when encoding.
 """
 
 from __future__ import annotations
@@ -41,73 +40,70 @@ Json = dict[str, Any]
 MEMBERS = {"message", "version", "framed", "prefixed", "header", "body", "errors", "raw"}
 
 
-# from pieces
+# Decoding
 
 
 def to_json(decoded: Decoded) -> Json:
-    """One message as JSON data."""
-    made: Json = {}
+    result: Json = {}
     if decoded.message:
-        made |= {"message": decoded.message.name, "version": decoded.version}
+        result |= {"message": decoded.message.name, "version": decoded.version}
     for part in decoded.parts:
         if part.name == "length":
-            made["framed"] = True
+            result["framed"] = True
         elif part.name == "version":
-            made["prefixed"] = True
+            result["prefixed"] = True
         elif part.name in ("header", "body"):
-            made[part.name] = of_piece(part)
+            result[part.name] = of_piece(part)
     problems = [str(decoded.error)] if decoded.error else []
     problems += [str(fault) for fault, _ in faults(decoded)]
     if problems:
-        made["errors"] = problems
+        result["errors"] = problems
     try:
-        exact = not decoded.error and to_bytes(made) == decoded.data
+        exact = not decoded.error and to_bytes(result) == decoded.data
     except WireError:
         exact = False
     if not exact:
-        made["raw"] = decoded.data.hex()
-    return made
+        result["raw"] = decoded.data.hex()
+    return result
 
 
 def of_piece(piece: Piece) -> Any:
-    """A piece as JSON data."""
     if piece.shape == "value":
-        return of_value(piece.type, piece.value)
+        return value_to_json(piece.type, piece.value)
     if piece.value is None:
         return None
     if piece.shape == "list":
         return [of_piece(inner) for inner in piece.inner]
     if piece.shape == "batches":
         return recordsform.of_records(piece)
-    made: Json = {}
+    result: Json = {}
     for inner in piece.inner:
         if inner.name == TAGS:
-            made |= _of_tags(inner)
+            result |= _tags_to_json(inner)
         else:
-            made[inner.name] = of_piece(inner)
-    return made
+            result[inner.name] = of_piece(inner)
+    return result
 
 
-def _of_tags(piece: Piece) -> Json:
-    made: Json = {}
+def _tags_to_json(piece: Piece) -> Json:
+    result: Json = {}
     unknown = {}
     for label in piece.inner:
         for inner in label.inner:
             if inner.name == label.name:
                 unknown[inner.name] = recordsform.of_bytes(inner.value)
             else:
-                made[inner.name] = of_piece(inner)
+                result[inner.name] = of_piece(inner)
     if unknown:
-        made[UNKNOWN_TAGS] = unknown
-    return made
+        result[UNKNOWN_TAGS] = unknown
+    return result
 
 
-def of_value(type_: str, value: Any) -> Any:
-    """A single value."""
+def value_to_json(type_: str, value: Any) -> Any:
     if type_ == "uuid":
         return uuid_text(value)
     if isinstance(value, list):
-        return [of_value("", element) for element in value]
+        return [value_to_json("", element) for element in value]
     if isinstance(value, bytes):
         return recordsform.of_bytes(value)
     if isinstance(value, float) and not math.isfinite(value):
@@ -116,25 +112,25 @@ def of_value(type_: str, value: Any) -> Any:
 
 
 def uuid_text(data: bytes) -> str:
-    """As Kafka's tools print it."""
+    """Format a UUID as Kafka's tools do."""
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-# to bytes
+# Encoding
 
 
 def to_bytes(data: Json) -> bytes:
-    """The bytes of one message. Raises: WireError that says where the JSON is wrong."""
+    """Encode one message. Raises WireError with the path of the invalid JSON value."""
     if not isinstance(data, dict):
-        raise WireError(f"{_kind(data)} where a message belongs: an object with message, version and body")
+        raise WireError(f"expected an object with message, version and body, got {_describe_type(data)}")
     if "raw" in data:
         return recordsform.hex_bytes(data["raw"], "raw")
     if unknown := sorted(set(data) - MEMBERS):
-        raise WireError(f"a message has no {unknown[0]!r}{nearest(unknown[0], sorted(MEMBERS))}")
+        raise WireError(f"unknown member {unknown[0]!r}{nearest(unknown[0], sorted(MEMBERS))}")
     message = _message(data.get("message"))
     version = _integer(data.get("version"), "version")
     if version not in message.versions:
-        raise WireError(f"{message.name} has the versions {message.versions}, and no {version}", "version")
+        raise WireError(f"{message.name} has no version {version} (valid: {message.versions})", "version")
     body = b"".join(message.build(version, made_of(message, version, data.get("body", {}), "body")))
     if data.get("prefixed"):
         body = struct.pack(">h", version) + body
@@ -146,7 +142,7 @@ def to_bytes(data: Json) -> bytes:
 def _message(name: Any) -> Message:
     names = by_name()
     if name not in names:
-        raise WireError(f"no message is called {name!r}{nearest(str(name), list(names))}", "message")
+        raise WireError(f"unknown message {name!r}{nearest(str(name), list(names))}", "message")
     return names[name]
 
 
@@ -154,7 +150,7 @@ def _header(message: Message, version: int, data: Any) -> bytes:
     if message.kind == "request" and isinstance(data, dict):
         data = {"request_api_key": message.key, "request_api_version": version, **data}
     if message.key is None or message.kind not in ("request", "response"):
-        raise WireError(f"in front of {message.name} there is no header", "header")
+        raise WireError(f"{message.name} has no header", "header")
     declared = RequestHeader if message.kind == "request" else ResponseHeader
     number = (request_header_version if message.kind == "request" else response_header_version)(
         message.key, version
@@ -163,42 +159,41 @@ def _header(message: Message, version: int, data: Any) -> bytes:
 
 
 def made_of(group: Group, version: int, data: Any, path: str) -> Any:
-    """An object of a group from JSON data. Raises: WireError."""
     if not isinstance(data, dict):
-        raise WireError(f"{_kind(data)} where an object with the fields of {group.name} belongs", path)
-    made = group()
+        raise WireError(
+            f"expected an object with the fields of {group.name}, got {_describe_type(data)}", path
+        )
+    result = group()
     fields = {field.name: field for field in group.fields}
     for name, value in data.items():
         where = f"{path}.{name}"
         if name == UNKNOWN_TAGS:
-            made.unknown_tags = _unknown_tags(value, where)
+            result.unknown_tags = _unknown_tags(value, where)
         elif name not in fields:
             raise WireError(f"{group.name} has no such field{nearest(name, list(fields))}", where)
         elif version not in fields[name].versions:
-            raise WireError(
-                f"it is a field of the versions {fields[name].versions}, and not of {version}", where
-            )
+            raise WireError(f"the field exists in versions {fields[name].versions}, not in {version}", where)
         else:
-            setattr(made, name, _field(fields[name], version, value, where))
-    return made
+            setattr(result, name, _field(fields[name], version, value, where))
+    return result
 
 
 def _unknown_tags(value: Any, path: str) -> dict[int, bytes]:
     if not isinstance(value, dict) or not all(tag.isdecimal() for tag in value):
-        raise WireError("an object belongs here, with numbers of tags as its keys", path)
+        raise WireError("expected an object with tag numbers as keys", path)
     return {int(tag): recordsform.bytes_of(data, f"{path}.{tag}") for tag, data in value.items()}
 
 
 def _field(field: Field, version: int, value: Any, path: str) -> Any:
     if value is None:
         if version not in field.nullable:
-            raise WireError(f"null, but it is not nullable in version {version}", path)
+            raise WireError(f"null is not allowed in version {version}", path)
         return None
     kind = field.type
     if not isinstance(kind, Array):
         return _value(kind, version, value, path)
     if not isinstance(value, list):
-        raise WireError(f"{_kind(value)} where an array belongs", path)
+        raise WireError(f"expected an array, got {_describe_type(value)}", path)
     return [_value(kind.element, version, item, f"{path}[{index}]") for index, item in enumerate(value)]
 
 
@@ -219,45 +214,45 @@ def _value(kind: Type | Group, version: int, value: Any, path: str) -> Any:
     if kind is schema.String:
         return _expect(value, str, "a string", path)
     if kind is schema.Uuid:
-        return uuid_bytes(_expect(value, str, "a uuid", path), path)
+        return parse_uuid(_expect(value, str, "a UUID", path), path)
     if kind is schema.Records:
         return recordsform.records_of(value, path)
     return recordsform.bytes_of(value, path)
 
 
-def uuid_bytes(text: str, path: str) -> bytes:
-    """A uuid of either form."""
+def parse_uuid(text: str, path: str) -> bytes:
+    """Parse a UUID in base64 or with dashes."""
     try:
         if len(text) == 22:
             return base64.b64decode(text + "==", altchars=b"-_", validate=True)
         return uuid.UUID(text).bytes
     except (ValueError, binascii.Error):
-        raise WireError(f"{text!r} is no uuid", path) from None
+        raise WireError(f"{text!r} is not a valid UUID", path) from None
 
 
 def _integer(value: Any, path: str) -> int:
-    made: int = _expect(value, int, "an integer", path)
-    return made
+    result: int = _expect(value, int, "an integer", path)
+    return result
 
 
-def _expect(value: Any, types: Any, what: str, path: str) -> Any:
+def _expect(value: Any, types: Any, expected: str, path: str) -> Any:
     if not isinstance(value, types) or (isinstance(value, bool) and types is not bool):
-        raise WireError(f"{_kind(value)} where {what} belongs", path)
+        raise WireError(f"expected {expected}, got {_describe_type(value)}", path)
     return value
 
 
-def _kind(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     names = {
         dict: "an object",
         list: "an array",
         str: "a string",
-        bool: "true or false",
+        bool: "a boolean",
         type(None): "nothing",
     }
     return names.get(type(value), "a number")
 
 
 def nearest(name: str, names: list[str]) -> str:
-    """ "; nearest: NAME", or nothing."""
+    """Return a suggestion to append to an error message, or ""."""
     close = get_close_matches(name, names, 1)
     return f"; nearest: {close[0]}" if close else ""

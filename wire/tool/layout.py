@@ -1,4 +1,4 @@
-"""Declarations as columns: the list of APIs, a message in all its versions, a message as one version writes it."""
+"""Format declarations as tables: the APIs, a message in all versions, and the wire layout of one version."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from wire.tool.trace import type_name
 
 
 class ApiRow(NamedTuple):
-    """One API. flexible: the first version that is, or None. headers: their versions, in the first and the last version."""
+    """One API. `flexible` is its first flexible version, and the header columns are ranges of header versions."""
 
     key: int
     name: str
@@ -29,26 +29,24 @@ class ApiRow(NamedTuple):
 
 
 def api_rows() -> list[ApiRow]:
-    """All APIs, by key."""
-    made = []
+    rows = []
     for key, (request, _) in apis().items():
         first, last = request.versions
         known = request.flexible
         flexible = known.first if known.first <= min(known.last, last) else None
         spans = [
-            str(Versions(of(key, first), of(key, last)))
-            for of in (request_header_version, response_header_version)
+            str(Versions(header_version(key, first), header_version(key, last)))
+            for header_version in (request_header_version, response_header_version)
         ]
-        made.append(
+        rows.append(
             ApiRow(
                 key, request.name.removesuffix("Request"), str(request.versions), flexible, spans[0], spans[1]
             )
         )
-    return made
+    return rows
 
 
 def api_lines() -> Iterator[str]:
-    """The list of APIs as columns."""
     headings = ("key", "API", "versions", "flexible", "request header", "response header")
     cells = [
         (str(row.key), row.name, row.versions, "no" if row.flexible is None else f"{row.flexible}+", *row[4:])
@@ -58,7 +56,7 @@ def api_lines() -> Iterator[str]:
 
 
 def find(name: str) -> list[Message]:
-    """The messages that a person may mean: by name, by API (both), or by API key. Raises: WireError."""
+    """Look up a message by name, or a request and response by API name or key. Raises WireError if there is none."""
     folded = {message.name.lower(): message for message in all_messages()}
     if name.lower() in folded:
         return [folded[name.lower()]]
@@ -73,27 +71,24 @@ def find(name: str) -> list[Message]:
 
 
 def message_lines(message: Message) -> Iterator[str]:
-    """A message in all its versions."""
+    """Yield the table of a message's fields in all versions."""
     yield f"{message.name}: {_kind(message)}, versions {message.versions}, flexible {_flexible(message)}"
     rows = [("field", "type", "versions", "nullable", "tag", "default"), *_all_fields(message.fields, "  ")]
     yield from columns(rows)
 
 
-def _all_fields(fields: tuple[Field, ...], before: str) -> Iterator[tuple[str, ...]]:
+def _all_fields(fields: tuple[Field, ...], indent: str) -> Iterator[tuple[str, ...]]:
     for field in fields:
         tag = "" if field.tag is None else f"{field.tag} in {field.tagged}"
         nullable = str(field.nullable) if field.nullable.first <= field.nullable.last else ""
-        yield before + field.name, field.type.name, str(field.versions), nullable, tag, default_text(field)
+        yield indent + field.name, field.type.name, str(field.versions), nullable, tag, default_text(field)
         element = field.type.element if isinstance(field.type, schema.Array) else field.type
         if isinstance(element, Group):
-            yield from _all_fields(element.fields, before + "  ")
+            yield from _all_fields(element.fields, indent + "  ")
 
 
 def version_lines(message: Message, version: int, header: bool) -> Iterator[str]:
-    """A message as a version writes it, in the order of the wire. header: also what stands in front.
-
-    Raises: WireError for a version that does not exist.
-    """
+    """Yield the table of one version's fields in wire order, optionally with the length prefix and header."""
     tree = message.struct(version)
     rows: list[tuple[str, ...]] = [("field", "type", "null", "tag", "default", "on the wire")]
     if header and message.key is not None and message.kind in ("request", "response"):
@@ -110,14 +105,14 @@ def version_lines(message: Message, version: int, header: bool) -> Iterator[str]
     yield from columns(rows)
 
 
-def _struct(tree: GroupStruct, before: str) -> Iterator[tuple[str, ...]]:
+def _struct(tree: GroupStruct, indent: str) -> Iterator[tuple[str, ...]]:
     fields = {field.name: field for field in tree.group.fields}
     for sub in tree.subcons:
         if not isinstance(sub.subcon, TagSection):
-            yield from _field(fields[sub.name], sub.subcon, before, "")
+            yield from _field(fields[sub.name], sub.subcon, indent, "")
             continue
         yield (
-            f"{before}tagged fields",
+            f"{indent}tagged fields",
             "",
             "",
             "",
@@ -125,36 +120,36 @@ def _struct(tree: GroupStruct, before: str) -> Iterator[tuple[str, ...]]:
             "uvarint n, then n of tag, size, content",
         )
         for tagged in sub.subcon.fields:
-            yield from _field(fields[tagged.name], tagged.subcon, before + "  ", str(tagged.tag))
+            yield from _field(fields[tagged.name], tagged.subcon, indent + "  ", str(tagged.tag))
 
 
-def _field(field: Field, con: Any, before: str, tag: str) -> Iterator[tuple[str, ...]]:
-    null = "yes" if getattr(con, "nullable", isinstance(con, NullableStruct)) else ""
-    yield before + field.name, type_name(con), null, tag, default_text(field), encoding(con)
-    inner = con.subcon if isinstance(con, Array | NullableStruct) else con
+def _field(field: Field, codec: Any, indent: str, tag: str) -> Iterator[tuple[str, ...]]:
+    null = "yes" if getattr(codec, "nullable", isinstance(codec, NullableStruct)) else ""
+    yield indent + field.name, type_name(codec), null, tag, default_text(field), encoding(codec)
+    inner = codec.subcon if isinstance(codec, Array | NullableStruct) else codec
     if isinstance(inner, GroupStruct):
-        yield from _struct(inner, before + "  ")
+        yield from _struct(inner, indent + "  ")
 
 
-def encoding(con: Any) -> str:
-    """How a value is written."""
-    if isinstance(con, Uuid):
+def encoding(codec: Any) -> str:
+    """Describe a type's wire encoding."""
+    if isinstance(codec, Uuid):
         return "16 bytes"
-    if isinstance(con, GroupStruct):
+    if isinstance(codec, GroupStruct):
         return "its fields"
-    if isinstance(con, NullableStruct):
-        return "uvarint 0: null, else its fields" if con.tagged else "int8 below 0: null, else its fields"
-    if not isinstance(con, Sized):
-        return f"{con.length} byte{'s' if con.length > 1 else ''}"
-    what = "elements" if isinstance(con, Array) else "bytes"
-    if con.compact:
-        return f"uvarint n + 1, then n {what}" + ("; 0: null" if con.nullable else "")
-    prefix = "int16" if isinstance(con, String) else "int32"
-    return f"{prefix} n, then n {what}" + ("; -1: null" if con.nullable else "")
+    if isinstance(codec, NullableStruct):
+        return "uvarint 0: null, else its fields" if codec.tagged else "int8 below 0: null, else its fields"
+    if not isinstance(codec, Sized):
+        return f"{codec.length} byte{'s' if codec.length > 1 else ''}"
+    what = "elements" if isinstance(codec, Array) else "bytes"
+    if codec.compact:
+        return f"uvarint n + 1, then n {what}" + ("; 0: null" if codec.nullable else "")
+    prefix = "int16" if isinstance(codec, String) else "int32"
+    return f"{prefix} n, then n {what}" + ("; -1: null" if codec.nullable else "")
 
 
 def default_text(field: Field) -> str:
-    """The default, if it is one of its own."""
+    """Format the field's explicit default, if any."""
     if not field.has_default:
         return ""
     value = field.default

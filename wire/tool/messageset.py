@@ -1,6 +1,6 @@
-"""Messages of formats v0 and v1, each field with its place; a compressed one (a wrapper) is opened.
+"""Trace messages of formats v0 and v1, including those inside a compressed wrapper message.
 
-What is wrong becomes the fault of a piece, as in `wire.tool.unfold`, whose bounds hold here too.
+Errors and limits are handled as in `wire.tool.record_batches`.
 """
 
 from __future__ import annotations
@@ -20,34 +20,33 @@ _FIELDS = (
     ("crc", "uint32", 4),
     ("magic", "int8", 1),
     ("attributes", "int8", 1),
-    ("timestamp", "int64", 8),  # v1
+    ("timestamp", "int64", 8),  # Only in v1.
 )
 
 
-class Bounds(Protocol):
-    """What may still be made. room: bytes to unpack. left: records to show."""
+class Budget(Protocol):
+    """The remaining bytes to decompress and records to show."""
 
     room: int
     left: int
 
 
-def message(name: str, data: bytes, at: int, bounds: Bounds, wrapped: bool = False) -> Piece:
-    """One whole message, `data`, which begins at byte `at` of what is shown. wrapped: it stands in another one."""
+def message(name: str, data: bytes, at: int, budget: Budget, wrapped: bool = False) -> Piece:
+    """Trace the message `data`, which starts at position `at`. `wrapped` is true inside a wrapper message."""
     piece = Piece(name, f"message v{data[MAGIC_OFFSET]}", "struct", at, at, at + len(data), 1)
     try:
-        _fields(piece, data, at)
+        _trace_fields(piece, data, at)
         value = piece.inner[-1]
         if _number(piece, "attributes") & CODEC_MASK:
             if wrapped:
                 raise InvalidRecord("a compressed message inside a compressed message", "", at)
-            _open(piece, value, bounds)
+            _expand_wrapper(piece, value, budget)
     except WireError as error:
         piece.fault = WireError(error.message, "", at if error.position is None else error.position)
     return piece
 
 
-def _fields(piece: Piece, data: bytes, at: int) -> None:
-    """Raises: InvalidRecord for lengths that do not add up."""
+def _trace_fields(piece: Piece, data: bytes, at: int) -> None:
     magic = data[MAGIC_OFFSET]
     pos = 0
     for name, type_, size in _FIELDS[: 5 + magic]:
@@ -59,9 +58,11 @@ def _fields(piece: Piece, data: bytes, at: int) -> None:
     if len(data) < OVERHEADS[magic]:
         raise InvalidRecord(f"a message of {len(data)} bytes is too short for format v{magic}", "", at)
     computed, crc = crc32(data[MAGIC_OFFSET:]), piece.inner[2]
-    crc.note = "right" if computed == crc.value else ""
+    crc.note = "valid" if computed == crc.value else ""
     if computed != crc.value:
-        crc.fault = WireError(f"the checksum is {crc.value}, and of these bytes {computed}", "", crc.start)
+        crc.fault = WireError(
+            f"stored checksum {crc.value} does not match computed {computed}", "", crc.start
+        )
     piece.inner[4].note = attributes_text(_number(piece, "attributes"))
     for name in ("key", "value"):
         length = int.from_bytes(data[pos : pos + 4], "big", signed=True)
@@ -76,36 +77,33 @@ def _fields(piece: Piece, data: bytes, at: int) -> None:
         raise InvalidRecord(f"{len(data) - pos} bytes remain after the value of a message", "", at + pos)
 
 
-def _open(piece: Piece, value: Piece, bounds: Bounds) -> None:
-    """Unpack the messages in a wrapper's value. Raises: WireError."""
+def _expand_wrapper(piece: Piece, value: Piece, budget: Budget) -> None:
+    """Decompress and trace the messages in a wrapper's value."""
     number, magic = _number(piece, "attributes") & CODEC_MASK, _number(piece, "magic")
     codec = Message(0, magic, number, 0, None, None).codec
     if value.value is None:
         raise InvalidRecord("a compressed message without a value", "", value.start)
-    packed = repair_lz4(value.value) if codec == Codec.LZ4 and magic == 0 else value.value
-    data = bytes(decompress(codec, packed, bounds.room))
-    bounds.room -= len(data)
+    compressed = repair_lz4(value.value) if codec == Codec.LZ4 and magic == 0 else value.value
+    data = bytes(decompress(codec, compressed, budget.room))
+    budget.room -= len(data)
     value.shape, value.type, value.data = "messages", f"{codec.name.lower()} messages", data
-    value.note = f"{len(value.value)} bytes unpack to {len(data)}"
+    value.note = f"{len(value.value)} bytes decompress to {len(data)}"
     pos = 0
     for begin, pos in message_bounds(data):
-        if bounds.left <= 0:
+        if budget.left <= 0:
             value.note += "; further ones are not shown"
             return
-        bounds.left -= 1
-        value.inner.append(message(f"[{len(value.inner)}]", data[begin:pos], begin, bounds, True))
+        budget.left -= 1
+        value.inner.append(message(f"[{len(value.inner)}]", data[begin:pos], begin, budget, True))
     if pos != len(data):
         rest = Piece("(incomplete)", "bytes", "value", pos, len(data), len(data), data[pos:])
-        rest.fault = WireError(f"{len(data) - pos} bytes that are no whole message", "", pos)
+        rest.fault = WireError(f"incomplete message of {len(data) - pos} bytes", "", pos)
         value.inner.append(rest)
 
 
 def attributes_text(attributes: int) -> str:
-    """The bits of a message's attributes in words."""
     number = attributes & CODEC_MASK
-    codec = (
-        Codec(number).name.lower() if number < Codec.ZSTD else f"codec {number}, which messages do not have"
-    )
+    codec = Codec(number).name.lower() if number < Codec.ZSTD else f"codec {number}, invalid in this format"
     words = [codec if number else "not compressed"]
     return ", ".join(words + ["append time"] * bool(attributes & TIMESTAMP_TYPE_BIT))
 

@@ -1,12 +1,8 @@
-"""Where each field of a message stands in its bytes.
+"""Find the byte range of each field of a message.
 
-The walk goes over the Struct that a declaration resolves to (`Message.struct`), and reads every single value with the very
-construct type that the reference parser uses; only what holds other values (structs, arrays, sections of tagged fields) is
-walked here, so that each piece can be noted with its place before the next is read. There is no second description of any
-message, and the tests hold the walk against the parsers.
-
-What was read before an error stays: a TraceError carries it, the full path of the field (with indexes) and the place.
-Pieces are made for bytes that are there; a count is judged against the rest of the input before its first element.
+The tracer traverses `Message.struct` and reads each scalar with the reference parser's construct type, so no message is
+described twice. It handles only structs, arrays and tagged fields itself, to record each position as it goes. Counts
+are checked against the remaining input before any node is created.
 """
 
 from __future__ import annotations
@@ -52,13 +48,15 @@ Unfold = Callable[["Piece"], None]
 
 @dataclass(slots=True)
 class Piece:
-    """One piece of the input: `data[start:end]`.
+    """A node of the decoded tree, covering `data[start:end]`.
 
-    type: as it is shown ("int32", "compact string", "[]FetchTopic"). shape: "value"; "struct", "list" or "tags", which hold
-    `inner` pieces; "batches" and "messages": records that were unfolded. head: end of its own bytes (a length, a count),
-    where the inner ones begin. value: of a value, what was read; of a list or struct, None if it is null, else the count.
-    data: the bytes in which the inner pieces stand, if those are others (decompressed). note: what a person should know.
-    fault: what is wrong with the piece, although the message around it can be read.
+    Attributes:
+        type: The displayed type, such as "compact string".
+        shape: "value", "struct", "list", "tags", "tag", "batches" or "messages".
+        head: The end of the node's own bytes, such as a count, and the start of its children.
+        value: The parsed value. For a list it is the count, and for a struct 1; None means null.
+        data: The decompressed bytes that the children's positions refer to, if any.
+        fault: An error in this node that does not prevent reading the rest of the message.
     """
 
     name: str
@@ -75,8 +73,7 @@ class Piece:
 
 
 class TraceError(WireError):
-    """A message that cannot be read. start: where the piece begins that was being read; position: the byte at which it
-    failed. path: with indexes, as in "topics[0].partitions[2].fetch_offset"."""
+    """A fatal error in the field that begins at `start`. `path` includes indexes: "topics[0].partitions[2]"."""
 
     def __init__(self, message: str, path: str, start: int, position: int) -> None:
         super().__init__(message, path, position)
@@ -86,34 +83,30 @@ class TraceError(WireError):
 def trace(
     message: Message, version: int, data: bytes, pos: int, into: Piece, unfold: Unfold | None = None
 ) -> int:
-    """Read the message at `data[pos:]`, its fields as inner pieces of `into`; the position behind it.
+    """Add the fields of the message at `data[pos:]` to `into`, and return the end position.
 
-    unfold: told of each `records` field that was read. Raises: TraceError, with what was read left in `into`; WireError for
-    a version that does not exist.
+    `unfold` is called for each `records` field. After a TraceError, `into` keeps the fields that were read.
     """
     tree = message.struct(version)
-    walk = _Walk(data, pos, unfold)
-    into.start = into.head = into.end = walk.start = pos
+    tracer = _Tracer(data, pos, unfold)
+    into.start = into.head = into.end = tracer.start = pos
     try:
-        walk.struct(tree, into)
+        tracer.struct(tree, into)
     except FAILURES as error:
-        raise walk.failure(error) from None
-    into.end = walk.stream.tell()
+        raise tracer.failure(error) from None
+    into.end = tracer.stream.tell()
     return into.end
 
 
-class _Walk:
-    """One pass over one message."""
-
+class _Tracer:
     def __init__(self, data: bytes, pos: int, unfold: Unfold | None) -> None:
         self.stream = io.BytesIO(data)
         self.stream.seek(pos)
         self.path: list[str] = []
-        self.start = pos  # of what is being read
+        self.start = pos  # The start of the field being read.
         self.unfold = unfold
 
     def failure(self, error: Exception) -> TraceError:
-        """The error of what was being read, with its place."""
         position = self.stream.tell()
         if isinstance(error.__cause__, UnicodeDecodeError):
             self.start = position + error.__cause__.start - len(error.__cause__.object)
@@ -123,10 +116,9 @@ class _Walk:
             text = "the message ends within the field" if isinstance(error, ConstructError) else str(error)
         return TraceError(text, "".join(self.path).lstrip("."), self.start, position)
 
-    def read(self, con: Any) -> Any:
-        """One value, by its construct type."""
+    def read(self, codec: Any) -> Any:
         self.start = self.stream.tell()
-        return con._parsereport(self.stream, None, "")
+        return codec._parsereport(self.stream, None, "")
 
     def struct(self, tree: GroupStruct, into: Piece) -> None:
         for sub in tree.subcons:
@@ -135,69 +127,69 @@ class _Walk:
             else:
                 into.inner.append(self.named(f".{sub.name}", sub.name, sub.subcon, into))
 
-    def named(self, step: str, name: str, con: Any, parent: Piece) -> Piece:
-        """A piece under a name; only when it is whole does the path step back."""
+    def named(self, step: str, name: str, codec: Any, parent: Piece) -> Piece:
+        """Read a named node. After an error, `path` still includes it."""
         self.path.append(step)
-        piece = self.piece(name, con, parent)
+        piece = self.piece(name, codec, parent)
         self.path.pop()
         return piece
 
-    def piece(self, name: str, con: Any, parent: Piece) -> Piece:
+    def piece(self, name: str, codec: Any, parent: Piece) -> Piece:
         start = self.stream.tell()
-        piece = Piece(name, type_name(con), "value", start, start, start)
-        if isinstance(con, GroupStruct | NullableStruct):
-            self.group(con, piece, parent)
-        elif isinstance(con, Array):
-            self.array(con, piece, parent)
+        piece = Piece(name, type_name(codec), "value", start, start, start)
+        if isinstance(codec, GroupStruct | NullableStruct):
+            self.group(codec, piece, parent)
+        elif isinstance(codec, Array):
+            self.array(codec, piece, parent)
         else:
-            piece.value = self.read(con)
+            piece.value = self.read(codec)
             piece.end = piece.head = self.stream.tell()
-            if isinstance(con, Records) and piece.value is not None:
+            if isinstance(codec, Records) and piece.value is not None:
                 piece.head -= len(piece.value)
                 if self.unfold:
                     self.unfold(piece)
         piece.end = self.stream.tell()
         return piece
 
-    def group(self, con: GroupStruct | NullableStruct, piece: Piece, parent: Piece) -> None:
+    def group(self, codec: GroupStruct | NullableStruct, piece: Piece, parent: Piece) -> None:
         piece.shape, piece.value = "struct", 1
-        if isinstance(con, NullableStruct):
-            if self.read(con.marker) < con.tagged:
+        if isinstance(codec, NullableStruct):
+            if self.read(codec.marker) < codec.tagged:
                 piece.value = None
             piece.head = self.stream.tell()
-            con = con.subcon
+            codec = codec.subcon
         if piece.value is not None:
-            self.within(parent, piece, lambda: self.struct(con, piece))
+            self.read_children(parent, piece, lambda: self.struct(codec, piece))
 
-    def array(self, con: Array, piece: Piece, parent: Piece) -> None:
+    def array(self, codec: Array, piece: Piece, parent: Piece) -> None:
         self.start = piece.start
-        count = piece.value = con._read_length(self.stream, None, "")
+        count = piece.value = codec._read_length(self.stream, None, "")
         piece.head = self.stream.tell()
-        if count is not None and count * con.smallest > remaining(self.stream):
+        if count is not None and count * codec.smallest > remaining(self.stream):
             raise WireError(f"{count} elements cannot fit into {remaining(self.stream)} bytes")
-        if isinstance(con.subcon, FormatField):
-            piece.value = count if count is None else self.numbers(con.subcon, count)
+        if isinstance(codec.subcon, FormatField):
+            piece.value = count if count is None else self.numbers(codec.subcon, count)
             piece.head = self.stream.tell()
             return
         piece.shape = "list"
-        self.within(parent, piece, lambda: self.elements(con.subcon, count or 0, piece))
+        self.read_children(parent, piece, lambda: self.elements(codec.subcon, count or 0, piece))
 
-    def numbers(self, con: Any, count: int) -> list[Any]:
-        """An array of numbers is one value."""
-        made = []
+    def numbers(self, codec: Any, count: int) -> list[Any]:
+        """Read an array of numbers as a single value."""
+        values = []
         for index in range(count):
             self.path.append(f"[{index}]")
-            made.append(self.read(con))
+            values.append(self.read(codec))
             self.path.pop()
-        return made
+        return values
 
-    def elements(self, con: Any, count: int, piece: Piece) -> None:
+    def elements(self, codec: Any, count: int, piece: Piece) -> None:
         for index in range(count):
             step = f"[{index}]"
-            piece.inner.append(self.named(step, step, con, piece))
+            piece.inner.append(self.named(step, step, codec, piece))
 
-    def within(self, parent: Piece, piece: Piece, action: Callable[[], None]) -> None:
-        """Read what stands inside a piece; if that fails, what was read of it is kept."""
+    def read_children(self, parent: Piece, piece: Piece, action: Callable[[], None]) -> None:
+        """Read a node's children. If that fails, keep the partial node in `parent`."""
         try:
             action()
         except FAILURES:
@@ -214,7 +206,7 @@ class _Walk:
         if count * 2 > remaining(self.stream):
             raise WireError(f"{count} tagged fields cannot fit into {remaining(self.stream)} bytes")
         self.path.pop()
-        self.within(into, piece, lambda: self.tagged_fields(section, count, piece))
+        self.read_children(into, piece, lambda: self.tagged_fields(section, count, piece))
         piece.end = self.stream.tell()
         into.inner.append(piece)
 
@@ -242,24 +234,23 @@ class _Walk:
             if used != size:
                 self.path.append(step)
                 self.start = content
-                raise WireError(f"tag {tag} is {used} bytes long and not {size}")
+                raise WireError(f"tag {tag} has {used} bytes but declares {size}")
 
 
-def type_name(con: Any) -> str:
-    """How a type is called, here and in the columns."""
-    if isinstance(con, FormatField):
-        return NUMBERS[con.fmtstr[1:]]
-    if isinstance(con, Uuid):
+def type_name(codec: Any) -> str:
+    if isinstance(codec, FormatField):
+        return NUMBERS[codec.fmtstr[1:]]
+    if isinstance(codec, Uuid):
         return "uuid"
-    if isinstance(con, GroupStruct):
-        return str(con.group.name)
-    if isinstance(con, NullableStruct):
-        return f"nullable {con.subcon.group.name}"
-    if isinstance(con, Array):
-        return f"{compactness(con)}[]{type_name(con.subcon).removeprefix('compact ')}"
-    kind = "string" if isinstance(con, String) else "records" if isinstance(con, Records) else "bytes"
-    return f"{compactness(con)}{kind}"
+    if isinstance(codec, GroupStruct):
+        return str(codec.group.name)
+    if isinstance(codec, NullableStruct):
+        return f"nullable {codec.subcon.group.name}"
+    if isinstance(codec, Array):
+        return f"{compact_prefix(codec)}[]{type_name(codec.subcon).removeprefix('compact ')}"
+    kind = "string" if isinstance(codec, String) else "records" if isinstance(codec, Records) else "bytes"
+    return f"{compact_prefix(codec)}{kind}"
 
 
-def compactness(con: Sized) -> str:
-    return "compact " if con.compact else ""
+def compact_prefix(codec: Sized) -> str:
+    return "compact " if codec.compact else ""

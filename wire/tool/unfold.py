@@ -1,11 +1,9 @@
-"""What stands inside a `records` field: batches with their headers, and the records in them, each with its place
-(messages of the formats before v2: `wire.tool.messageset`).
+"""Trace the record batches inside a `records` field.
 
-The message around it can be read whatever is in there, so nothing here is raised: what is wrong becomes the `fault` of a
-piece, and the reading goes on behind the batch. A Fetch response may end with a batch that is cut off; that is no fault.
+Errors are stored in a node's `fault` instead of being raised, because the rest of the message is still readable. A
+Fetch response may end with a truncated batch, which is not an error.
 
-Compressed records are unpacked, with a bound for all batches together, and so is the number of records that are shown:
-a few bytes can hold millions. Their places are those in the unpacked data.
+A few compressed bytes can hold millions of records, so decompressed bytes and shown records are limited per input.
 """
 
 from __future__ import annotations
@@ -31,8 +29,8 @@ from wire.tool.meaning import time_text
 from wire.tool.messageset import message
 from wire.tool.trace import NUMBERS, Piece
 
-UNPACKED_BYTES = 64 * 1024 * 1024  # of all batches of an input together
-SHOWN_RECORDS = 100_000  # likewise
+MAX_DECOMPRESSED_BYTES = 64 * 1024 * 1024
+MAX_SHOWN_RECORDS = 100_000
 HEADER_TYPES = tuple(
     {"i": "int32", "I": "uint32"}.get(letter) or NUMBERS[letter] for letter in HEADER.format[1:]
 )
@@ -40,14 +38,16 @@ SIZES = {"int8": 1, "int16": 2, "int32": 4, "uint32": 4, "int64": 8}
 
 
 class Unfolder:
-    """Unfolds the `records` fields of one input, within its bounds."""
+    """Expands the `records` fields of one input, within a shared budget."""
 
-    def __init__(self, unpacked_bytes: int = UNPACKED_BYTES, shown_records: int = SHOWN_RECORDS) -> None:
+    def __init__(
+        self, unpacked_bytes: int = MAX_DECOMPRESSED_BYTES, shown_records: int = MAX_SHOWN_RECORDS
+    ) -> None:
         self.room = unpacked_bytes
         self.left = shown_records
 
     def __call__(self, piece: Piece) -> None:
-        """Gives the piece of a `records` field its batches as inner pieces."""
+        """Add the batches of a `records` field to its node."""
         piece.shape = "batches"
         data: bytes = piece.value
         pos = 0
@@ -56,10 +56,12 @@ class Unfolder:
             try:
                 size = peek_size(data, pos, len(data))
                 if size is None or pos + size > len(data):
-                    piece.inner.append(_rest("(incomplete)", at, data[pos:], _missing(size, len(data) - pos)))
+                    piece.inner.append(
+                        _rest("(incomplete)", at, data[pos:], _truncation_note(size, len(data) - pos))
+                    )
                     return
-                old = data[pos + MAGIC_OFFSET] < MAGIC_V2
-                if not old:
+                is_legacy = data[pos + MAGIC_OFFSET] < MAGIC_V2
+                if not is_legacy:
                     require_v2(data, pos, size)
             except WireError as error:
                 rest = _rest("(unreadable)", at, data[pos:], "")
@@ -68,11 +70,11 @@ class Unfolder:
                 return
             name = f"[{len(piece.inner)}]"
             one = data[pos : pos + size]
-            piece.inner.append(message(name, one, at, self) if old else self.batch(name, one, at))
+            piece.inner.append(message(name, one, at, self) if is_legacy else self.batch(name, one, at))
             pos += size
 
     def batch(self, name: str, data: bytes, at: int) -> Piece:
-        """One whole batch, which begins at byte `at` of the input."""
+        """Trace the complete batch `data`, which starts at position `at` of the input."""
         header = read_header(data)
         piece = Piece(name, "record batch", "struct", at, at, at + len(data), 1)
         pos = at
@@ -80,7 +82,7 @@ class Unfolder:
             end = pos + SIZES[type_]
             piece.inner.append(Piece(field, type_, "value", pos, end, end, value))
             pos = end
-        _explain(piece, data, header)
+        _annotate_header(piece, data, header)
         body = Piece("records", "records", "list", pos, pos, at + len(data), header.count)
         piece.inner.append(body)
         try:
@@ -89,15 +91,15 @@ class Unfolder:
             body.fault = WireError(error.message, "", error.position if error.position is not None else pos)
         return piece
 
-    def records(self, body: Piece, packed: bytes, header: BatchHeader) -> None:
-        """The records of a batch. Raises: WireError, with what was read left in `body`."""
-        data, base = packed, body.head
+    def records(self, body: Piece, payload: bytes, header: BatchHeader) -> None:
+        """Add the batch's records to `body`. After a WireError, it keeps those that were read."""
+        data, base = payload, body.head
         if header.codec != Codec.NONE:
-            data = bytes(decompress(header.codec, packed, self.room))
+            data = bytes(decompress(header.codec, payload, self.room))
             self.room -= len(data)
             body.type, body.head = f"{header.codec.name.lower()} records", body.end
             body.data, base = data, 0
-            body.note = f"{len(packed)} bytes unpack to {len(data)}"
+            body.note = f"{len(payload)} bytes decompress to {len(data)}"
         if header.count < 0 or header.count > len(data):
             raise InvalidRecord(f"{len(data)} bytes cannot hold {header.count} records", "", base)
         reader = _RecordReader(data, base)
@@ -114,7 +116,7 @@ class Unfolder:
 
 
 class _RecordReader:
-    """Reads record after record from `data`, which begins at byte `base` of what is shown."""
+    """Traces the records in `data`, which starts at position `base` of the displayed buffer."""
 
     def __init__(self, data: bytes, base: int) -> None:
         self.data = data
@@ -129,12 +131,12 @@ class _RecordReader:
         self.end = len(self.data)
         length = self.varint(piece, "length")
         if not 0 < length <= self.end - self.pos:
-            self.fail(f"record {index} announces {length} bytes, and {self.end - self.pos} follow", piece)
+            self.fail(f"record {index} declares {length} bytes, and {self.end - self.pos} follow", piece)
         stop = self.end = self.pos + length
         attributes = int.from_bytes(self.data[self.pos : self.pos + 1], "big", signed=True)
         self.add(piece, "attributes", "int8", self.pos + 1, attributes)
         delta = self.varint(piece, "timestamp_delta", "varlong")
-        piece.inner[-1].note = _time(header, delta)
+        piece.inner[-1].note = _timestamp_note(header, delta)
         delta = self.varint(piece, "offset_delta")
         piece.inner[-1].note = f"offset {header.base_offset + delta}"
         self.sized(piece, "key")
@@ -142,7 +144,7 @@ class _RecordReader:
         self.headers(piece)
         piece.end = self.base + self.pos
         if self.pos != stop:
-            self.fail(f"record {index} ends {stop - self.pos} bytes before the end that it announces", piece)
+            self.fail(f"record {index} ends {stop - self.pos} bytes before its declared end", piece)
 
     def headers(self, piece: Piece) -> None:
         start = self.base + self.pos
@@ -179,7 +181,7 @@ class _RecordReader:
         if length < -1 or length > self.end - self.pos:
             into.inner.pop()
             self.pos = start
-            self.fail(f"{name}: {length} bytes are announced, and {self.end - self.pos} can follow", into)
+            self.fail(f"{name} declares {length} bytes, and {self.end - self.pos} follow", into)
         if length < 0:
             return None
         data = self.data[self.pos : self.pos + length]
@@ -189,7 +191,7 @@ class _RecordReader:
 
     def add(self, into: Piece, name: str, type_: str, end: int, value: int) -> None:
         if end > self.end:
-            self.fail("a record is cut off", into)
+            self.fail("a record is truncated", into)
         start, self.pos = self.base + self.pos, end
         into.inner.append(Piece(name, type_, "value", start, self.base + end, self.base + end, value))
         into.end = self.base + end
@@ -204,37 +206,35 @@ def _rest(name: str, at: int, data: bytes, note: str) -> Piece:
     return Piece(name, "bytes", "value", at, end, end, data, note=note)
 
 
-def _missing(size: int | None, there: int) -> str:
-    of = "a batch header" if size is None else f"a batch of {size} bytes"
-    return f"{there} bytes of {of}: a fetch may end so"
+def _truncation_note(size: int | None, available: int) -> str:
+    expected = "a batch header" if size is None else f"a batch of {size} bytes"
+    return f"{available} bytes of {expected}; normal at the end of a fetch"
 
 
-def _time(header: BatchHeader, delta: int) -> str:
+def _timestamp_note(header: BatchHeader, delta: int) -> str:
     kind, time = "timestamp", header.base_timestamp + delta
     if header.is_log_append_time:
         kind, time = "append time", header.max_timestamp
     return f"{kind} {time_text(time) or time}"
 
 
-def _explain(piece: Piece, data: bytes, header: BatchHeader) -> None:
-    """Notes at the header's fields."""
+def _annotate_header(piece: Piece, data: bytes, header: BatchHeader) -> None:
     fields = {inner.name: inner for inner in piece.inner}
     fields["attributes"].note = attributes_text(header.attributes)
     computed = compute_crc(data, 0, len(data))
     if computed == header.crc:
-        fields["crc"].note = "right"
+        fields["crc"].note = "valid"
     else:
         at = fields["crc"].start
         fields["crc"].fault = WireError(
-            f"the checksum is {header.crc}, and of these bytes {computed}", "", at
+            f"stored checksum {header.crc} does not match computed {computed}", "", at
         )
     fields["last_offset_delta"].note = f"last offset {header.last_offset}"
 
 
 def attributes_text(attributes: int) -> str:
-    """The bits of a batch's attributes in words."""
     number = attributes & batches.CODEC_MASK
-    words = [Codec(number).name.lower() if number <= Codec.ZSTD else f"codec {number}, which does not exist"]
+    words = [Codec(number).name.lower() if number <= Codec.ZSTD else f"unknown codec {number}"]
     names = (
         (batches.TIMESTAMP_TYPE_BIT, "append time"),
         (batches.TRANSACTIONAL_BIT, "transactional"),

@@ -111,7 +111,7 @@ offset  bytes        field                      type            value
     )
 
 
-def test_the_length_in_front_may_be_missing(capsys: Out) -> None:
+def test_length_prefix_is_optional(capsys: Out) -> None:
     for arguments in (ASK[4:].hex(),), (ASK[4:].hex(), "--length", "no"), (ASK.hex(), "--length", "yes"):
         code, out, _ = run(capsys, "decode", *arguments)
         assert code == 0
@@ -128,7 +128,7 @@ def test_paths(capsys: Out) -> None:
     assert re.search(r"00 00 00 03 +topics\[0\]\.partitions\[0\]\.partition +int32 +3", out)
 
 
-def test_an_error_points_at_the_byte_and_what_was_read_is_shown(capsys: Out) -> None:
+def test_error_marks_the_byte_and_keeps_decoded_fields(capsys: Out) -> None:
     bad = bytearray(ASK)
     bad[17] = 0x30
     code, out, err = run(capsys, "decode", bad.hex())
@@ -148,8 +148,8 @@ error at byte 17 (0x11) of ApiVersionsRequest v3: client_software_name: a length
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"\x00\x00\x00\x08\x7f\x00\x00\x00\x00\x00\x00\x00", "there is no API with the key 32512"),
-        (b"\x00\x00\x00\x0b\x00\x03\x00\x63\x00\x00\x00\x00\xff\xff\x00", "and no 99"),
+        (b"\x00\x00\x00\x08\x7f\x00\x00\x00\x00\x00\x00\x00", "unknown API key 32512"),
+        (b"\x00\x00\x00\x0b\x00\x03\x00\x63\x00\x00\x00\x00\xff\xff\x00", "has no version 99"),
         (b"GET / HTTP/1.1\r\n", "it is HTTP, not a Kafka request"),
         (b"\x00\x00", "too short for a request header"),
         (b"\x7f\x00", "cannot hold the length"),
@@ -157,20 +157,20 @@ error at byte 17 (0x11) of ApiVersionsRequest v3: client_software_name: a length
         (b"\xff\xff\xff\xff\x00\x03\x00\x00", "a negative length"),
     ],
 )
-def test_bytes_that_are_no_request(capsys: Out, data: bytes, reason: str) -> None:
+def test_invalid_request_reports_the_cause(capsys: Out, data: bytes, reason: str) -> None:
     code, _, err = run(capsys, "decode", data.hex())
     assert code == 1
     assert err.startswith("error at byte ")
     assert re.search(reason, err)
 
 
-def test_decode_an_answer(capsys: Out) -> None:
+def test_decode_a_response(capsys: Out) -> None:
     code, out, _ = run(capsys, "decode", "--response", "metadata", "--version", "9", METADATA_ANSWER.hex())
     assert code == 0
     assert re.search(r'0a 6c 6f 63 61 6c 68 6f \.\. +host +compact string +"localhost"', out)
 
 
-def test_an_answer_that_refuses_the_version_of_api_versions_is_version_0(capsys: Out) -> None:
+def test_unsupported_version_response_of_api_versions_is_v0(capsys: Out) -> None:
     """KIP-511"""
     data = frame(
         [build_response_header(18, 4, 1), *ApiVersionsResponse.build(0, ApiVersionsResponse(error_code=35))]
@@ -189,7 +189,7 @@ def test_decode_a_stored_key(capsys: Out) -> None:
     assert run(capsys, "decode", "--message", "OffsetCommitKey", "--version", "1", body.hex())[0] == 0
     code, _, err = run(capsys, "decode", "--message", "OffsetCommitKey", "0009" + body.hex())
     assert code == 1
-    assert "OffsetCommitKey has the versions 0-1, and no 9" in err
+    assert "OffsetCommitKey has no version 9 (valid: 0-1)" in err
 
 
 def test_streams_are_paired_by_correlation_id(capsys: Out, tmp_path: Path) -> None:
@@ -201,9 +201,9 @@ def test_streams_are_paired_by_correlation_id(capsys: Out, tmp_path: Path) -> No
     titles = [line for line in out.splitlines() if " at byte " in line]
     assert titles == [
         "#1 at byte 0: ApiVersionsRequest v3, 21 bytes",
-        f"reply to #1 at byte {len(METADATA_ANSWER)}: ApiVersionsResponse v3, {len(ANSWER)} bytes",
+        f"response to #1 at byte {len(METADATA_ANSWER)}: ApiVersionsResponse v3, {len(ANSWER)} bytes",
         f"#2 at byte 21: MetadataRequest v9, {len(METADATA)} bytes",
-        f"reply to #2 at byte 0: MetadataResponse v9, {len(METADATA_ANSWER)} bytes",
+        f"response to #2 at byte 0: MetadataResponse v9, {len(METADATA_ANSWER)} bytes",
     ]
     code, out, _ = run(capsys, "decode", *files, "--json")
     assert [json.loads(line)["message"] for line in out.splitlines()] == [
@@ -214,19 +214,19 @@ def test_streams_are_paired_by_correlation_id(capsys: Out, tmp_path: Path) -> No
     ]
 
 
-def test_a_stream_that_ends_early_and_replies_to_nothing(capsys: Out, tmp_path: Path) -> None:
+def test_truncated_stream_and_unmatched_response(capsys: Out, tmp_path: Path) -> None:
     (tmp_path / "requests").write_bytes(ASK + METADATA[:-3])
     (tmp_path / "replies").write_bytes(frame([b"\0\0\0\x09"]))
     code, out, err = run(
         capsys, "decode", "--stream", str(tmp_path / "requests"), "--replies", str(tmp_path / "replies")
     )
     assert code == 1
-    assert "no reply to #1" in out
-    assert "its correlation id 9 is of no request" in err
+    assert "no response to #1" in out
+    assert "correlation ID 9 matches no pending request" in err
     assert "of MetadataRequest v9" in err
 
 
-def test_json_of_a_stream_goes_back_to_its_bytes(
+def test_stream_round_trips_through_json(
     capsysbinary: pytest.CaptureFixture[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stream = ASK + METADATA + METADATA[:-3]
@@ -245,30 +245,30 @@ def test_json_of_a_stream_goes_back_to_its_bytes(
     ("text", "reason"),
     [
         ("{", "not JSON"),
-        ("5", "a number where a message belongs"),
-        ('{"message": "Fetch"}', "no message is called 'Fetch'"),
-        ('{"message": "FetchRequest", "version": 99}', "has the versions 0-18, and no 99"),
-        ('{"message": "FetchRequest", "version": "4"}', "version: a string where an integer belongs"),
-        ('{"mesage": "FetchRequest"}', "a message has no 'mesage'; nearest: message"),
+        ("5", "expected an object with message, version and body, got a number"),
+        ('{"message": "Fetch"}', "unknown message 'Fetch'"),
+        ('{"message": "FetchRequest", "version": 99}', r"has no version 99 \(valid: 0-18\)"),
+        ('{"message": "FetchRequest", "version": "4"}', "version: expected an integer, got a string"),
+        ('{"mesage": "FetchRequest"}', "unknown member 'mesage'; nearest: message"),
         (
             '{"message": "FetchRequest", "version": 4, "body": {"topic": []}}',
             "body.topic: FetchRequest has no such field; nearest: topics",
         ),
         (
             '{"message": "FetchRequest", "version": 4, "body": {"rack_id": ""}}',
-            r"body.rack_id: it is a field of the versions 11\+, and not of 4",
+            r"body.rack_id: the field exists in versions 11\+, not in 4",
         ),
         (
             '{"message": "FetchRequest", "version": 4, "body": {"topics": [{"partitions": [{"partition": true}]}]}}',
-            r"body.topics\[0\].partitions\[0\].partition: true or false where an integer belongs",
+            r"body.topics\[0\].partitions\[0\].partition: expected an integer, got a boolean",
         ),
         ('{"message": "FetchRequest", "version": 4, "body": {"max_wait_ms": 2147483648}}', "max_wait_ms"),
         ('{"message": "FetchRequest", "version": 4, "body": {"topics": null}}', "body.topics: null"),
-        ('{"message": "OffsetCommitKey", "version": 1, "header": {}}', "there is no header"),
+        ('{"message": "OffsetCommitKey", "version": 1, "header": {}}', "has no header"),
         ('{"raw": "0"}', "raw: not hex"),
     ],
 )
-def test_wrong_json_is_named(capsys: Out, tmp_path: Path, text: str, reason: str) -> None:
+def test_invalid_json_reports_the_path(capsys: Out, tmp_path: Path, text: str, reason: str) -> None:
     (tmp_path / "json").write_text(text)
     code, out, err = run(capsys, "encode", "--file", str(tmp_path / "json"))
     assert (code, out) == (1, "")
@@ -287,7 +287,7 @@ def test_wrong_json_is_named(capsys: Out, tmp_path: Path, text: str, reason: str
         [],
     ],
 )
-def test_wrong_usage(capsys: Out, arguments: list[str]) -> None:
+def test_usage_error_exits_with_2(capsys: Out, arguments: list[str]) -> None:
     with pytest.raises(SystemExit) as caught:
         main(arguments)
     assert caught.value.code == 2
@@ -297,14 +297,14 @@ def test_wrong_usage(capsys: Out, arguments: list[str]) -> None:
     ("arguments", "reason"),
     [
         (["show", "Fetchrequst"], "no such message: Fetchrequst; nearest: FetchRequest"),
-        (["show", "Fetch", "--version", "99"], "and no 99"),
+        (["show", "Fetch", "--version", "99"], "has no version 99"),
         (["decode", "--message", "FetchRequest", "00"], "give --version"),
         (["decode", "--message", "Fetch", "--version", "0", "00"], "FetchRequest or FetchResponse"),
         (["decode", "--file", "there-is-none"], "No such file"),
         (["decode", ""], "no bytes"),
     ],
 )
-def test_what_cannot_be_done_is_one_line(capsys: Out, arguments: list[str], reason: str) -> None:
+def test_invalid_input_prints_one_line(capsys: Out, arguments: list[str], reason: str) -> None:
     code, _, err = run(capsys, *arguments)
     assert code == 1
     assert reason in err

@@ -15,7 +15,7 @@ DATA = bytes(range(0x20, 0x20 + 37)) + b"\x00\xff"
 LETTERS = b"\x00\x00" + b"abcdefabcdefab" + b"deadbeef deadbee" + b"abc"
 
 
-def test_plain_hex_in_any_dress() -> None:
+def test_plain_hex_with_separators() -> None:
     for text in (
         "000000ff10",
         "00 00 00 FF 10\n",
@@ -78,11 +78,11 @@ def test_dumps(form: str, data: bytes) -> None:
 
 @given(st.binary(min_size=1, max_size=100), st.sampled_from(FORMS))
 @settings(max_examples=200, database=None)
-def test_any_bytes_come_through_any_dump(data: bytes, form: str) -> None:
+def test_any_bytes_round_trip_through_any_dump(data: bytes, form: str) -> None:
     assert read_hex(dump(data, form)) == data
 
 
-def test_of_packets_the_payload_is_taken() -> None:
+def test_tcp_payload_is_extracted() -> None:
     payload = bytes.fromhex("00000004 00000001".replace(" ", ""))
     packets = [ip_packet(payload), ip_packet(b"")]
     text = "12:00:00.000000 IP localhost.40000 > localhost.9092: Flags [P.], length 8\n".join(
@@ -96,7 +96,7 @@ def ip_packet(payload: bytes) -> bytes:
     return b"\x45\x00" + (20 + len(tcp)).to_bytes(2, "big") + bytes(5) + b"\x06" + bytes(10) + tcp
 
 
-def test_bytes_that_are_no_text_are_taken_as_they_are() -> None:
+def test_binary_input_is_unchanged() -> None:
     assert read_input(b"\x00\x00\x00\x0412") == b"\x00\x00\x00\x0412"
 
 
@@ -105,18 +105,18 @@ def test_bytes_that_are_no_text_are_taken_as_they_are() -> None:
     [
         ("00 0g", "'g' in line 1, column 5"),
         ("00\n\n0z", "'z' in line 3, column 2"),
-        ("000", "3 hex digits"),
+        ("000", r"odd number of hex digits \(3\)"),
         ("00000000  00 00\n*\n00000020", "hexdump -v"),
     ],
 )
-def test_what_is_no_hex_is_told(text: str, reason: str) -> None:
+def test_invalid_hex_reports_the_cause(text: str, reason: str) -> None:
     with pytest.raises(WireError, match=reason):
         read_hex(text)
 
 
 @given(st.text(alphabet="0123456789abcdef xg:|*.\n\t", max_size=200))
 @settings(max_examples=300, database=None)
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_decoded_or_rejected(text: str) -> None:
     try:
         data = read_hex(text)
     except WireError:

@@ -53,7 +53,7 @@ def batches_of(found: Decoded) -> list[Piece]:
 
 
 @codecs
-def test_batches_of_every_codec_are_unfolded(codec: Codec) -> None:
+def test_batches_of_every_codec_are_expanded(codec: Codec) -> None:
     one = build_batch(RECORDS, base_offset=5, codec=codec, attributes=TRANSACTIONAL_BIT, producer_id=7)
     found = decoded(one + build_batch(RECORDS[:1], base_offset=8))
     assert faults(found) == []
@@ -77,7 +77,7 @@ def test_batches_of_every_codec_are_unfolded(codec: Codec) -> None:
 
 @given(st.integers(0, 2**32 - 1), st.sampled_from(list(Codec)))
 @settings(max_examples=40, database=None)
-def test_pieces_are_what_the_reader_of_records_reads_and_lie_without_gaps(seed: int, codec: Codec) -> None:
+def test_nodes_match_the_record_parser_and_are_contiguous(seed: int, codec: Codec) -> None:
     random = Random(seed)
     records = [
         Record(
@@ -118,7 +118,7 @@ def leaves(piece: Piece) -> list[Piece]:
     return own + [leaf for inner in piece.inner for leaf in leaves(inner)]
 
 
-def test_a_batch_that_is_cut_off_is_no_fault() -> None:
+def test_truncated_batch_is_not_an_error() -> None:
     batch = build_batch(RECORDS)
     for cut in (1, 11, 30, len(batch) - 1):
         found = decoded(batch + batch[:cut])
@@ -127,7 +127,7 @@ def test_a_batch_that_is_cut_off_is_no_fault() -> None:
         assert field(found)["raw"] == (batch + batch[:cut]).hex()
 
 
-def test_a_wrong_checksum_is_a_fault_at_its_place_and_stays_wrong() -> None:
+def test_wrong_checksum_is_marked_and_preserved() -> None:
     batch = bytearray(build_batch(RECORDS))
     batch[17] ^= 1
     found = decoded(bytes(batch))
@@ -142,7 +142,7 @@ def test_a_wrong_checksum_is_a_fault_at_its_place_and_stays_wrong() -> None:
 @codecs
 @given(seed=st.integers(0, 2**32 - 1))
 @settings(max_examples=60, database=None)
-def test_any_bytes_in_records_are_shown_and_come_back(codec: Codec, seed: int) -> None:
+def test_any_records_field_round_trips(codec: Codec, seed: int) -> None:
     random = Random(seed)
     batch = bytearray(build_batch(RECORDS, codec=codec, attributes=CONTROL_BIT))
     for _ in range(random.randrange(1, 4)):
@@ -157,7 +157,7 @@ def test_any_bytes_in_records_are_shown_and_come_back(codec: Codec, seed: int) -
 
 @pytest.mark.parametrize("magic", [0, 1])
 @pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4])
-def test_messages_of_old_formats_are_unfolded(magic: int, codec: Codec) -> None:
+def test_legacy_messages_are_expanded(magic: int, codec: Codec) -> None:
     data = message_set(magic, codec)
     found = decoded(data, 2)
     assert faults(found) == []
@@ -193,7 +193,7 @@ def message_set(magic: int, codec: Codec) -> bytes:
 
 @given(seed=st.integers(0, 2**32 - 1), magic=st.sampled_from([0, 1]), codec=st.sampled_from(list(Codec)[:4]))
 @settings(max_examples=150, database=None)
-def test_any_message_set_is_shown_and_comes_back(seed: int, magic: int, codec: Codec) -> None:
+def test_any_message_set_round_trips(seed: int, magic: int, codec: Codec) -> None:
     random = Random(seed)
     data = bytearray(message_set(magic, codec))
     for _ in range(random.randrange(1, 4)):
@@ -205,12 +205,12 @@ def test_any_message_set_is_shown_and_comes_back(seed: int, magic: int, codec: C
         assert 0 <= error.position <= len(inside)
 
 
-def test_rubbish_is_one_piece_with_a_fault() -> None:
+def test_garbage_is_one_node_with_an_error() -> None:
     found = decoded(bytes(8) + b"\x00\x00\x00\x20" + bytes(4) + b"\x03" + bytes(40))
     assert [error.path.rpartition(".")[2] for error, _ in faults(found)] == ["(unreadable)"]
 
 
-def test_a_small_batch_that_holds_much_costs_little() -> None:
+def test_decompression_and_record_count_are_limited() -> None:
     zeros = build_batch([Record(0, 0, None, bytes(50_000_000))], codec=Codec.ZSTD)
     many = build_batch([Record(0, 0, None, None)] * 5_000, codec=Codec.ZSTD)
     piece = Piece("records", "records", "value", 0, 4, 4, zeros * 3 + many)
@@ -255,16 +255,16 @@ def test_batches_can_be_written_by_hand() -> None:
         ({"batches": [{}]}, r"batches\[0\]"),
         ({"batches": [{"records": [{"key": 5}]}]}, r"batches\[0\].records\[0\].key"),
         ({"batches": [{"records": [], "offset": 1}]}, r"batches\[0\].offset"),
-        ({"batches": [{"records": [], "attributes": 7}]}, r"attributes: there is no codec 7"),
-        ({"batches": [{"records": [], "base_offset": 2**70}]}, r"does not fit"),
-        ({"batches": [{"magic": 1, "records": []}]}, r"batches\[0\].records: a message of an old format"),
-        ({"batches": [{"magic": 0, "offset": 2**70}]}, r"does not fit"),
-        ({"batches": [{"magic": 0, "attributes": 4, "messages": []}]}, r"no codec 4"),
+        ({"batches": [{"records": [], "attributes": 7}]}, r"attributes: unknown codec 7"),
+        ({"batches": [{"records": [], "base_offset": 2**70}]}, r"out of range"),
+        ({"batches": [{"magic": 1, "records": []}]}, r"batches\[0\].records: a legacy message"),
+        ({"batches": [{"magic": 0, "offset": 2**70}]}, r"out of range"),
+        ({"batches": [{"magic": 0, "attributes": 4, "messages": []}]}, r"do not support codec 4"),
         ({"hex": "0"}, r"not hex"),
-        (5, r"bytes are written"),
+        (5, r"expected bytes as"),
     ],
 )
-def test_wrong_json_is_named(records: Any, where: str) -> None:
+def test_invalid_json_reports_the_path(records: Any, where: str) -> None:
     data = {"topic_data": [{"partition_data": [{"records": records}]}]}
     with pytest.raises(WireError, match=where):
         to_bytes({"message": "ProduceRequest", "version": 9, "body": data})
