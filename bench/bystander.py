@@ -1,4 +1,4 @@
-"""Another client, in a process of its own: it asks for one topic's metadata again and again, and tells its longest wait."""
+"""A client process that repeatedly requests one topic's metadata and reports its maximum latency."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from contextlib import closing, contextmanager, suppress
 
 from pykbroker_conformance.harness import rawwire
 
-KNOWN = "known"  # its topic
-PATIENCE_S = 60.0
+TOPIC = "known"
+TIMEOUT_S = 60.0
 
 
 @contextmanager
 def bystander(bootstrap: str) -> Iterator[Callable[[], float]]:
-    """Gives a function that tells the longest wait since it was last called, in ms."""
+    """Yield a function that returns the maximum latency since its last call, in ms."""
     command = [sys.executable, __file__, bootstrap]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 
@@ -30,14 +30,14 @@ def bystander(bootstrap: str) -> Iterator[Callable[[], float]]:
         yield worst_ms
 
 
-def ask_on(bootstrap: str) -> None:
-    """Answers each line of the standard input, and ends with it."""
-    asked = rawwire.metadata_request(1, KNOWN)
-    with closing(rawwire.connect(bootstrap, PATIENCE_S)) as sock:
+def poll_metadata(bootstrap: str) -> None:
+    """Send requests until stdin closes, and print the maximum latency for each input line."""
+    request = rawwire.metadata_request(1, TOPIC)
+    with closing(rawwire.connect(bootstrap, TIMEOUT_S)) as sock:
         worst = 0.0
         while True:
             begin = time.perf_counter()
-            sock.sendall(asked)
+            sock.sendall(request)
             rawwire.read_frame(sock)
             worst = max(worst, time.perf_counter() - begin)
             if select.select([sys.stdin], [], [], 0.001)[0]:
@@ -48,5 +48,5 @@ def ask_on(bootstrap: str) -> None:
 
 
 if __name__ == "__main__":
-    with suppress(ConnectionError):  # the broker has ended
-        ask_on(sys.argv[1])
+    with suppress(ConnectionError):  # The broker has exited.
+        poll_metadata(sys.argv[1])

@@ -1,8 +1,4 @@
-"""What an application sees, with confluent-kafka: throughput of both directions and the time of one message.
-
-librdkafka's consumer needs deep queues and a short backoff, or every broker looks four times slower. The Python
-binding costs about 1 us a message and caps every broker at 100 B: look at the broker's CPU there.
-"""
+"""Throughput and latency as an application sees them through confluent-kafka. README.md explains the settings."""
 
 from __future__ import annotations
 
@@ -21,7 +17,7 @@ Figures = dict[str, float | None]
 TIMEOUT_S = 120.0
 
 
-def base(target: Target) -> dict[str, object]:
+def client_config(target: Target) -> dict[str, object]:
     plain = {"bootstrap.servers": target.bootstrap, "log_level": 0}
     if target.ca_file is None:
         return plain
@@ -30,13 +26,13 @@ def base(target: Target) -> dict[str, object]:
 
 @contextmanager
 def fresh_topic(target: Target, partitions: int = 1, replicas: int = 1) -> Iterator[str]:
-    """A topic, ready and with all replicas in sync, and deleted afterwards where the broker can."""
-    admin = AdminClient(base(target))
+    """Create a topic, wait until all replicas are in sync, and try to delete it afterwards."""
+    admin = AdminClient(client_config(target))
     topic = "bench-" + uuid.uuid4().hex[:10]
     admin.create_topics([NewTopic(topic, partitions, replicas)])[topic].result(30)
     deadline = time.monotonic() + 15
     while not is_ready(admin.list_topics(topic, timeout=5).topics.get(topic), partitions, replicas):
-        assert time.monotonic() < deadline, f"{topic} does not appear"
+        assert time.monotonic() < deadline, f"{topic} was not ready within 15 s"
     try:
         yield topic
     finally:
@@ -47,19 +43,17 @@ def fresh_topic(target: Target, partitions: int = 1, replicas: int = 1) -> Itera
 
 
 def is_ready(topic: TopicMetadata | None, partitions: int, replicas: int) -> bool:
-    """Whether clients know all partitions of it, and all replicas are in sync."""
     if topic is None or topic.error:
         return False
     return [len(each.isrs) for each in topic.partitions.values()] == [replicas] * partitions
 
 
 def produce(target: Target, topic: str, count: int, size: int, partitions: int = 1) -> Figures:
-    """`count` records of `size` bytes, dealt to the partitions in turn, acks=all, linger.ms=5: messages a second, CPU us a
-    message."""
+    """Produce `count` records of `size` bytes round-robin. Return messages/s and CPU us per message."""
     failed: list[object] = []
     producer = Producer(
         {
-            **base(target),
+            **client_config(target),
             "acks": "all",
             "linger.ms": 5,
             "queue.buffering.max.messages": 2_000_000,
@@ -76,22 +70,22 @@ def produce(target: Target, topic: str, count: int, size: int, partitions: int =
             try:
                 send(topic, payload, None, number % partitions)
                 break
-            except BufferError:  # the broker is so much slower than this loop that the client's queue is full
+            except BufferError:  # The client's queue is full.
                 producer.poll(0.01)
         if not number & 0xFFFF:
             producer.poll(0)
     left = producer.flush(TIMEOUT_S)
-    took_s = time.perf_counter() - begin
+    elapsed_s = time.perf_counter() - begin
     assert not left, f"{left} of {count} not acknowledged"
     assert not failed, f"{len(failed)} of {count} failed: {failed[0]}"
-    return {"rate": count / took_s, "cpu_us": meter.us_per(count)}
+    return {"rate": count / elapsed_s, "cpu_us": meter.us_per(count)}
 
 
 def consume(target: Target, topic: str, count: int) -> Figures:
-    """All `count` records from the start: messages a second, CPU us a message."""
+    """Consume `count` records from the beginning. Return messages/s and CPU us per message."""
     consumer = Consumer(
         {
-            **base(target),
+            **client_config(target),
             "group.id": "bench-" + uuid.uuid4().hex[:8],
             "enable.auto.commit": False,
             "auto.offset.reset": "earliest",
@@ -102,35 +96,33 @@ def consume(target: Target, topic: str, count: int) -> Figures:
     )
     consumer.list_topics(topic, timeout=10)
     consumer.assign([TopicPartition(topic, 0, 0)])
-    got = 0
+    received = 0
     meter, begin = CpuMeter(*target.pids), time.perf_counter()
-    while got < count and time.perf_counter() - begin < TIMEOUT_S:
-        got += sum(
-            1 for message in consumer.consume(min(10_000, count - got), 1.0) if message.error() is None
+    while received < count and time.perf_counter() - begin < TIMEOUT_S:
+        received += sum(
+            1 for message in consumer.consume(min(10_000, count - received), 1.0) if message.error() is None
         )
-    took_s = time.perf_counter() - begin
+    elapsed_s = time.perf_counter() - begin
     cpu_us = meter.us_per(count)
     consumer.close()
-    assert got == count, f"{got} of {count} consumed in {took_s:.0f} s"
-    return {"rate": count / took_s, "cpu_us": cpu_us}
+    assert received == count, f"{received} of {count} consumed in {elapsed_s:.0f} s"
+    return {"rate": count / elapsed_s, "cpu_us": cpu_us}
 
 
-def there_and_back(
-    target: Target, count: int, size: int, rest: Callable[[], None]
+def produce_and_consume(
+    target: Target, count: int, size: int, wait_until_idle: Callable[[], None]
 ) -> tuple[Figures, Figures]:
-    """Produce into a fresh topic, then consume it. `rest` is called before each of the two measurements."""
+    """Produce to a fresh topic and consume it, calling `wait_until_idle` before each step."""
     with fresh_topic(target) as topic:
-        rest()
+        wait_until_idle()
         produced = produce(target, topic, count, size)
-        rest()
+        wait_until_idle()
         return produced, consume(target, topic, count)
 
 
 def transactions(target: Target, count: int, messages: int, transactional: bool = True) -> Figures:
-    """`count` transactions of so many records of 100 B, each begun, written and committed: messages a second, CPU us a
-    message. transactional False: the same without transactions, each group of records flushed.
-    """
-    config = {**base(target), "linger.ms": 5 if messages > 1 else 0, "enable.idempotence": True}
+    """Commit `count` transactions of `messages` records. Without `transactional`, flush instead of committing."""
+    config = {**client_config(target), "linger.ms": 5 if messages > 1 else 0, "enable.idempotence": True}
     if transactional:
         config["transactional.id"] = "bench-" + uuid.uuid4().hex[:8]
     with fresh_topic(target) as topic:
@@ -150,15 +142,15 @@ def transactions(target: Target, count: int, messages: int, transactional: bool 
                 producer.commit_transaction(TIMEOUT_S)
             else:
                 assert not producer.flush(TIMEOUT_S), "records were not acknowledged"
-        took_s = time.perf_counter() - begin
-        return {"rate": count * messages / took_s, "cpu_us": meter.us_per(count * messages)}
+        elapsed_s = time.perf_counter() - begin
+        return {"rate": count * messages / elapsed_s, "cpu_us": meter.us_per(count * messages)}
 
 
 def one_message(target: Target, count: int, partitions: int = 1, replicas: int = 1) -> Figures:
-    """One record of 100 B and a flush, again and again, acks=all, linger.ms=0: milliseconds at p50 and p99."""
+    """Produce and flush one record at a time. Return the p50 and p99 latency in ms, and CPU us."""
     warm_up = count // 10
     with fresh_topic(target, partitions, replicas) as topic:
-        producer = Producer({**base(target), "acks": "all", "linger.ms": 0})
+        producer = Producer({**client_config(target), "acks": "all", "linger.ms": 0})
         times_ms = []
         meter = CpuMeter(*target.pids)
         for number in range(count + warm_up):

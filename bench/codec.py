@@ -1,11 +1,10 @@
-"""The wire's codec beside kafka-python's, which generates code too: three messages, both ways; and what a start pays.
+"""Compare the wire codec with kafka-python's, and measure its import and code generation.
 
-    python bench/codec.py                # a table, in half a minute
+    python bench/codec.py                # takes 30 seconds
     python bench/codec.py --rounds 51 --json
 
-Every round measures every codec on every message, one after the other; the table has medians over the rounds, and the
-ratio is the median of the rounds' ratios, so that a machine that slows down bends both. Process CPU time, in microseconds a
-message. Imports and first uses are timed in fresh interpreters.
+The table shows median CPU microseconds per message, and the median of the per-round ratios. Imports and first uses are
+timed in fresh interpreters.
 """
 
 from __future__ import annotations
@@ -37,13 +36,13 @@ PER_ROUND_S = 0.02
 
 @dataclass(frozen=True)
 class Case:
-    """One message. wanted: how many times faster than kafka-python it should at least be, (parse, build)."""
+    """One message. `min_speedup` is the target relative to kafka-python for (parse, build)."""
 
     title: str
     message: Message
     version: int
-    made: Any
-    wanted: tuple[float, float]
+    obj: Any
+    min_speedup: tuple[float, float]
 
 
 def produce() -> Any:
@@ -91,21 +90,21 @@ CASES = (
 
 def ours(case: Case, data: bytes) -> tuple[Action, Action]:
     parse, build = case.message.parser(case.version), case.message.builder(case.version)
-    return (lambda: parse(data)), (lambda: build(case.made))
+    return (lambda: parse(data)), (lambda: build(case.obj))
 
 
-def kafka_pythons(case: Case, data: bytes) -> tuple[Action, Action]:
+def kafka_python_codec(case: Case, data: bytes) -> tuple[Action, Action]:
     from kafka.protocol.consumer import FetchRequest as KafkaFetch  # type: ignore[import-untyped]
     from kafka.protocol.metadata import MetadataResponse as KafkaMetadata
     from kafka.protocol.producer import ProduceRequest as KafkaProduce
 
     classes = {ProduceRequest: KafkaProduce, FetchRequest: KafkaFetch, MetadataResponse: KafkaMetadata}
     cls, version = classes[case.message], case.version
-    made = cls.decode(data, version=version)
-    made._header = None
-    if bytes(cls.encode(made, version=version)) != data:
-        raise AssertionError(f"kafka-python writes {case.title} otherwise")
-    return (lambda: cls.decode(data, version=version)), (lambda: cls.encode(made, version=version))
+    obj = cls.decode(data, version=version)
+    obj._header = None
+    if bytes(cls.encode(obj, version=version)) != data:
+        raise AssertionError(f"kafka-python encodes {case.title} differently")
+    return (lambda: cls.decode(data, version=version)), (lambda: cls.encode(obj, version=version))
 
 
 def per_call_us(action: Action, count: int) -> float:
@@ -115,18 +114,16 @@ def per_call_us(action: Action, count: int) -> float:
     return (time.process_time() - begin) / count * 1e6
 
 
-def count_for(action: Action) -> int:
-    """How many calls a round makes."""
+def calls_per_round(action: Action) -> int:
+    """Return the number of calls that fill a round."""
     action()
     return max(1, int(PER_ROUND_S * 1e6 / per_call_us(action, 10)))
 
 
 @dataclass(frozen=True)
 class Row:
-    """Microseconds of each round, ours and theirs."""
-
     title: str
-    wanted: float
+    min_speedup: float
     ours: list[float]
     theirs: list[float]
 
@@ -139,21 +136,23 @@ def measure(rounds: int) -> list[Row]:
     rows: list[Row] = []
     actions: list[tuple[Row, list[tuple[Action, int, list[float]]]]] = []
     for case in CASES:
-        data = b"".join(case.message.build(case.version, case.made))
-        pairs = zip(ours(case, data), kafka_pythons(case, data), strict=True)
-        for (mine, theirs), what, wanted in zip(pairs, ("parse", "build"), case.wanted, strict=True):
-            row = Row(f"{case.title}: {what}", wanted, [], [])
+        data = b"".join(case.message.build(case.version, case.obj))
+        pairs = zip(ours(case, data), kafka_python_codec(case, data), strict=True)
+        for (mine, theirs), direction, min_speedup in zip(
+            pairs, ("parse", "build"), case.min_speedup, strict=True
+        ):
+            row = Row(f"{case.title}: {direction}", min_speedup, [], [])
             rows.append(row)
             both = ((mine, row.ours), (theirs, row.theirs))
-            actions.append((row, [(action, count_for(action), found) for action, found in both]))
+            actions.append((row, [(action, calls_per_round(action), samples) for action, samples in both]))
     for _ in range(rounds):
         for _, both in actions:
-            for action, count, found in both:
-                found.append(per_call_us(action, count))
+            for action, count, samples in both:
+                samples.append(per_call_us(action, count))
     return rows
 
 
-FIRST_ANSWER = """
+FIRST_RESPONSE = """
 import time, construct
 begin = time.perf_counter()
 from wire.framing import FrameReader
@@ -181,8 +180,8 @@ print(median(took), quantiles(took, n=20)[-1], max(took))
 """
 
 
-def fresh(script: str, times: int) -> list[float]:
-    """The medians of the numbers that a script prints, over fresh interpreters."""
+def run_in_fresh_interpreters(script: str, times: int) -> list[float]:
+    """Run a script in fresh interpreters, and return the median of each number that it prints."""
     runs = [
         subprocess.run(
             [sys.executable, "-c", script], check=True, capture_output=True, text=True
@@ -197,11 +196,11 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=31)
-    parser.add_argument("--json", action="store_true", help="all figures")
+    parser.add_argument("--json", action="store_true", help="print all measurements as JSON")
     options = parser.parse_args()
-    fresh(FIRST_ANSWER, 1)  # compiles the modules
-    (first_answer_ms,) = fresh(FIRST_ANSWER, 11)
-    generation_ms, most_ms, largest_ms = fresh(GENERATION, 3)
+    run_in_fresh_interpreters(FIRST_RESPONSE, 1)  # Compile the modules first.
+    (first_response_ms,) = run_in_fresh_interpreters(FIRST_RESPONSE, 11)
+    generation_ms, p95_ms, max_ms = run_in_fresh_interpreters(GENERATION, 3)
     rows = measure(options.rounds)
     if options.json:
         figures = {row.title: {"ours_us": row.ours, "kafka_python_us": row.theirs} for row in rows}
@@ -209,22 +208,22 @@ def main() -> None:
             json.dumps(
                 {
                     "codec": figures,
-                    "first_answer_ms": first_answer_ms,
-                    "generation_ms": [generation_ms, most_ms, largest_ms],
+                    "first_answer_ms": first_response_ms,
+                    "generation_ms": [generation_ms, p95_ms, max_ms],
                 }
             )
         )
         return
-    print("| message | wire us | kafka-python us | times as fast | at least |\n|---|---|---|---|---|")
+    print("| message | wire us | kafka-python us | speedup | target |\n|---|---|---|---|---|")
     for row in rows:
         mine, theirs = median(row.ours), median(row.theirs)
-        print(f"| {row.title} | {mine:.1f} | {theirs:.1f} | {row.ratio:.1f} | {row.wanted} |")
+        print(f"| {row.title} | {mine:.1f} | {theirs:.1f} | {row.ratio:.1f} | {row.min_speedup} |")
     print(
-        f"\nImport and first answer (ApiVersions) beyond construct: {first_answer_ms:.1f} ms (wanted: below 15)"
+        f"\nImport and first ApiVersions response, without construct: {first_response_ms:.1f} ms (target: under 15)"
     )
     print(
-        f"Generating one direction of a version: {generation_ms:.2f} ms (median), 95 % below {most_ms:.2f} ms,"
-        f" the largest {largest_ms:.1f} ms (wanted: below 1)"
+        f"Generating one parser or builder: median {generation_ms:.2f} ms, p95 {p95_ms:.2f} ms,"
+        f" maximum {max_ms:.1f} ms (target: under 1)"
     )
 
 

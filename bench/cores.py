@@ -1,11 +1,11 @@
-"""What `pykbroker cluster N` brings on one machine, for a client that is given the address of one broker.
+"""Measure how `pykbroker cluster N` scales on one machine.
 
     python bench/cores.py                            1, 2, 4 and 8 brokers
     python bench/cores.py --brokers 1 3 --rounds 5
 
-A broker uses one core, so the busiest broker sets the limit of a cluster. The table has its processor time for a message,
-and that of all brokers together, which tells how many cores that limit needs. Both can be measured on a machine with fewer
-cores than brokers. One producer writes messages of 100 bytes to 24 partitions, with acks=all.
+A broker uses one core, so the busiest broker's CPU time limits throughput, and the total shows how many cores that
+takes. Both can be measured with fewer cores than brokers. One producer with one bootstrap address writes 100-byte
+messages to 24 partitions with acks=all.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ ROWS = [
     row
     for name in REPLICAS
     for row in (
-        Row(name, "busiest_us", f"{name}: CPU us a message, the busiest broker", False, 2),
-        Row(name, "cpu_us", f"{name}: CPU us a message, all brokers", False, 2),
+        Row(name, "busiest_us", f"{name}: CPU us per message, busiest broker", False, 2),
+        Row(name, "cpu_us", f"{name}: CPU us per message, all brokers", False, 2),
         Row(name, "rate", f"{name}: messages/s on this machine", True),
     )
 ]
@@ -57,7 +57,7 @@ def main() -> int:
         ):
             first = cluster.bootstrap.partition(",")[0]
             target = Target(name, first, None, tuple(children(cluster.pid)))
-            measure(target, 1)  # brokers import what they need
+            measure(target, 1)  # Warm up.
             for title, replicas in REPLICAS.items():
                 for _ in range(arguments.rounds if replicas <= count else 0):
                     results.add(title, name, measure(target, replicas))

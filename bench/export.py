@@ -1,4 +1,4 @@
-"""`pykbroker export` and `pykbroker import`: records of 100 bytes for each second of the command's own processor time.
+"""Measure `pykbroker export` and `pykbroker import` in 100-byte records per CPU second of the command.
 
 python bench/export.py                          # all formats, 200,000 records
 python bench/export.py --records 1000000 jsonl
@@ -16,11 +16,10 @@ import tempfile
 from pykbroker.testing import Broker
 
 FORMATS = ("jsonl", "parquet", "segments")
-AT_ONCE = 1000
+BATCH_RECORDS = 1000
 
 
-def rate(broker: Broker, count: int, *command: str) -> float:
-    """Records a second. Raises: CalledProcessError."""
+def records_per_cpu_s(broker: Broker, count: int, *command: str) -> float:
 
     def used_s() -> float:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -39,18 +38,18 @@ def main() -> None:
     parser.add_argument("formats", nargs="*", default=FORMATS, metavar="FORMAT", help=", ".join(FORMATS))
     parser.add_argument("--records", type=int, default=200_000, metavar="N")
     arguments = parser.parse_args()
-    count = arguments.records // AT_ONCE * AT_ONCE
+    count = arguments.records // BATCH_RECORDS * BATCH_RECORDS
     with Broker() as broker, tempfile.TemporaryDirectory() as folder:
         broker.create_topic("orders", 2)
-        for number in range(count // AT_ONCE):
-            values = [os.urandom(50).hex()] * AT_ONCE
+        for number in range(count // BATCH_RECORDS):
+            values = [os.urandom(50).hex()] * BATCH_RECORDS
             broker.produce("orders", *values, key=str(number), partition=number % 2)
-        print(f"{'':10}{'export':>12}{'import':>12}   records a second of processor time")
+        print(f"{'':10}{'export':>12}{'import':>12}   records per CPU second")
         for name in arguments.formats:
             target = f"{folder}/{name}"
-            exported = rate(broker, count, "export", "orders", "--to", target, "--format", name)
+            exported = records_per_cpu_s(broker, count, "export", "orders", "--to", target, "--format", name)
             broker.create_topic(name, 2)
-            imported = rate(broker, count, "import", target, "--topic", name)
+            imported = records_per_cpu_s(broker, count, "import", target, "--topic", name)
             broker.delete_topic(name)
             print(f"{name:10}{exported:12,.0f}{imported:12,.0f}")
 

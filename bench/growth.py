@@ -1,10 +1,9 @@
-"""How the cost of a job grows, and how long others wait meanwhile: each job in three sizes, on a fresh broker.
+"""Measure how the cost of a job grows: each job runs in three sizes, on a fresh broker.
 
-    python bench/growth.py                     all of them, in a minute or two
-    python bench/growth.py rights scrape       these
+    python bench/growth.py                     all jobs, in a minute or two
+    python bench/growth.py users scrape        selected jobs
 
-Processor time is the broker's. Another client asks for the metadata of one topic all the time; its waits say something only
-on a machine that does nothing else.
+CPU time is the broker's. The last column is another client's maximum Metadata latency, which needs an idle machine.
 """
 
 from __future__ import annotations
@@ -37,9 +36,9 @@ from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetComm
 from zk import proto, schemas
 from zk.data import OPEN_ACL_UNSAFE
 
-AT_ONCE = 1000  # rows of a request
-MORE = 20  # of which the mean is taken, where one more is added
-FROM_ONE_ADDRESS = 50  # sessions with the znodes: more are refused
+ROWS_PER_REQUEST = 1000
+SAMPLES = 20  # Single additions over which the mean is taken.
+MAX_SESSIONS_PER_IP = 50  # The ZooKeeper port rejects more.
 SETTINGS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
@@ -48,8 +47,8 @@ SETTINGS = {
 }
 
 
-class WithPorts(PykbrokerProcess):
-    """It serves its metrics and its znodes, too."""
+class BrokerWithPorts(PykbrokerProcess):
+    """A broker with its metrics and ZooKeeper ports enabled."""
 
     def __init__(self) -> None:
         super().__init__(settings=SETTINGS)
@@ -62,29 +61,34 @@ class WithPorts(PykbrokerProcess):
 class Run:
     """One job in one size."""
 
-    def __init__(self, broker: WithPorts, client: Client, worst_ms: Callable[[], float]) -> None:
+    def __init__(self, broker: BrokerWithPorts, client: Client, worst_ms: Callable[[], float]) -> None:
         self.broker = broker
         self.client = client
         self._worst_ms = worst_ms
 
     @contextmanager
-    def measured(self, what: str, times: int = 1) -> Iterator[None]:
-        """Prints a row. times: the block does it so often."""
+    def measured(self, title: str, times: int = 1) -> Iterator[None]:
+        """Measure the block, which performs the operation `times` times, and print a row."""
         os.sync()
         self._worst_ms()
         meter, begin = CpuMeter(self.broker.pid), time.perf_counter()
         yield
-        took_ms, cpu_us = (time.perf_counter() - begin) * 1e3 / times, meter.us_per(times) or 0.0
-        print(f"| {what} | {cpu_us / 1e3:,.1f} | {took_ms:,.1f} | {self._worst_ms():.0f} |", flush=True)
+        elapsed_ms, cpu_us = (time.perf_counter() - begin) * 1e3 / times, meter.us_per(times) or 0.0
+        print(f"| {title} | {cpu_us / 1e3:,.1f} | {elapsed_ms:,.1f} | {self._worst_ms():.0f} |", flush=True)
 
-    def add(self, api: str, version: int, field: str, rows: Sequence[Any], told: str, **fields: Any) -> None:
-        """field: of the request, for the rows. told: of the answer, with a code for each."""
-        for first in range(0, len(rows), AT_ONCE):
-            answer = self.client.ask(api, version, **{field: rows[first : first + AT_ONCE]}, **fields)
-            assert not any(each.error_code for each in getattr(answer, told)), getattr(answer, told)[0]
+    def add(
+        self, api: str, version: int, field: str, rows: Sequence[Any], result_field: str, **fields: Any
+    ) -> None:
+        """Send `rows` in the request's `field`, and check the error codes in the response's `result_field`."""
+        for first in range(0, len(rows), ROWS_PER_REQUEST):
+            response = self.client.ask(
+                api, version, **{field: rows[first : first + ROWS_PER_REQUEST]}, **fields
+            )
+            assert not any(each.error_code for each in getattr(response, result_field)), getattr(
+                response, result_field
+            )[0]
 
     def create(self, count: int, partitions: int = 1) -> None:
-        """Topics t0, t1 and so on."""
         rows = [
             CreatableTopic(name=f"t{n}", num_partitions=partitions, replication_factor=1)
             for n in range(count)
@@ -92,20 +96,22 @@ class Run:
         self.add("CreateTopics", 5, "topics", rows, "topics", timeout_ms=60_000)
 
     def ask_coordinator(self, api: str, version: int, code: Callable[[Any], int], **fields: Any) -> None:
-        while found := ErrorCode(code(self.client.ask(api, version, **fields))):
-            assert found.retriable, found
+        while error := ErrorCode(code(self.client.ask(api, version, **fields))):
+            assert error.retriable, error
             self.client.ask("FindCoordinator", 3, key=fields["group_id"])
             time.sleep(0.05)
 
     def join(self, api: str, group: str, number: int, **fields: Any) -> None:
         member = {"group_id": group, "member_id": f"{number:036}", "member_epoch": 0}
-        self.ask_coordinator(api, 1, lambda answer: answer.error_code, **member, **fields)
+        self.ask_coordinator(api, 1, lambda response: response.error_code, **member, **fields)
 
-    def one_more(self, what: str, rows: Sequence[Any], add: Callable[[Sequence[Any]], None]) -> None:
-        """The last MORE rows are added one by one."""
-        add(rows[:-MORE])
-        with self.measured(what, MORE):
-            for row in rows[-MORE:]:
+    def measure_single_additions(
+        self, title: str, rows: Sequence[Any], add: Callable[[Sequence[Any]], None]
+    ) -> None:
+        """Add the rows, and measure the last SAMPLES of them one by one."""
+        add(rows[:-SAMPLES])
+        with self.measured(title, SAMPLES):
+            for row in rows[-SAMPLES:]:
                 add([row])
 
 
@@ -119,27 +125,29 @@ def members(run: Run, count: int) -> None:
 
 def pattern(run: Run, count: int) -> None:
     run.create(count)
-    given = {"subscribed_topic_names": [], "rebalance_timeout_ms": 60_000, "topic_partitions": []}
-    run.join("ConsumerGroupHeartbeat", "first", 0, subscribed_topic_regex="t0", **given)
-    with run.measured(f"a member joins by a pattern over {count:,} topics", MORE):
-        for number in range(MORE):
-            run.join("ConsumerGroupHeartbeat", "g", number, subscribed_topic_regex="t.*[0-9]+", **given)
+    fields = {"subscribed_topic_names": [], "rebalance_timeout_ms": 60_000, "topic_partitions": []}
+    run.join("ConsumerGroupHeartbeat", "first", 0, subscribed_topic_regex="t0", **fields)
+    with run.measured(f"a member joins by a pattern over {count:,} topics", SAMPLES):
+        for number in range(SAMPLES):
+            run.join("ConsumerGroupHeartbeat", "g", number, subscribed_topic_regex="t.*[0-9]+", **fields)
 
 
 def rights(run: Run, count: int) -> None:
     of_topic = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3}
     may_read = {"host": "*", "operation": 3, "permission_type": 3}
-    rows = [AclCreation(**of_topic, principal=f"User:u{n}", **may_read) for n in range(count + MORE)]
-    what = f"one more right on a resource that {count:,} users have"
-    run.one_more(what, rows, lambda some: run.add("CreateAcls", 2, "creations", some, "results"))
+    rows = [AclCreation(**of_topic, principal=f"User:u{n}", **may_read) for n in range(count + SAMPLES)]
+    title = f"one more right on a resource that {count:,} users have"
+    run.measure_single_additions(
+        title, rows, lambda some: run.add("CreateAcls", 2, "creations", some, "results")
+    )
 
 
 def users(run: Run, count: int) -> None:
     secret = {"mechanism": 1, "iterations": 4096, "salt": bytes(16), "salted_password": bytes(32)}
-    rows = [ScramCredentialUpsertion(name=f"u{n}", **secret) for n in range(count + MORE)]
-    what = f"one more user at {count:,}"
-    run.one_more(
-        what, rows, lambda some: run.add("AlterUserScramCredentials", 0, "upsertions", some, "results")
+    rows = [ScramCredentialUpsertion(name=f"u{n}", **secret) for n in range(count + SAMPLES)]
+    title = f"one more user at {count:,}"
+    run.measure_single_additions(
+        title, rows, lambda some: run.add("AlterUserScramCredentials", 0, "upsertions", some, "results")
     )
 
 
@@ -147,22 +155,24 @@ def quotas(run: Run, count: int) -> None:
     rate = [OpData(key="producer_byte_rate", value=1e9)]
     rows = [
         RequestEntryData(entity=[EntityData(entity_type="user", entity_name=f"u{n}")], ops=rate)
-        for n in range(count + MORE)
+        for n in range(count + SAMPLES)
     ]
-    what = f"one more quota at {count:,}"
-    run.one_more(what, rows, lambda some: run.add("AlterClientQuotas", 1, "entries", some, "entries"))
+    title = f"one more quota at {count:,}"
+    run.measure_single_additions(
+        title, rows, lambda some: run.add("AlterClientQuotas", 1, "entries", some, "entries")
+    )
 
 
 def scrape(run: Run, count: int) -> None:
-    asked = urllib.request.Request(
+    request = urllib.request.Request(
         f"http://{run.broker.metrics}/metrics", headers={"Accept-Encoding": "gzip"}
     )
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    opener.open(asked).close()
+    opener.open(request).close()
     with run.measured(f"100 topics of {count // 100} partitions are made"):
         run.create(100, count // 100)
-    with run.measured(f"a compressed scrape of {count:,} partitions"), opener.open(asked) as answer:
-        answer.read()
+    with run.measured(f"a compressed scrape of {count:,} partitions"), opener.open(request) as response:
+        response.read()
 
 
 def lag(run: Run, count: int) -> None:
@@ -174,7 +184,7 @@ def lag(run: Run, count: int) -> None:
         ]
         fields = {"group_id": f"g{number}", "generation_id_or_member_epoch": -1, "topics": rows}
         run.ask_coordinator(
-            "OffsetCommit", 8, lambda answer: answer.topics[0].partitions[0].error_code, **fields
+            "OffsetCommit", 8, lambda response: response.topics[0].partitions[0].error_code, **fields
         )
     command = [sys.executable, "-m", "pykbroker", "lag", "--bootstrap-server", run.broker.bootstrap]
     with run.measured(f"`pykbroker lag` of {count:,} groups"):
@@ -182,28 +192,28 @@ def lag(run: Run, count: int) -> None:
 
 
 def watches(run: Run, count: int) -> None:
-    """Nobody reads what he is told."""
+    """Measure writes to a watched znode. The watchers never read their notifications."""
 
     def packet(op: proto.Op, message: Any, **fields: Any) -> bytes:
         return proto.request_packet(1, op, proto.build(message, path=znodes.PATH, **fields))
 
     def session(number: int) -> socket.socket:
-        source = f"127.0.1.{1 + number // FROM_ONE_ADDRESS}", 0
+        source = f"127.0.1.{1 + number // MAX_SESSIONS_PER_IP}", 0
         address = rawwire.parse_address(run.broker.znodes)
-        return znodes.with_session(socket.create_connection(address, znodes.PATIENCE_S, source))
+        return znodes.with_session(socket.create_connection(address, znodes.TIMEOUT_S, source))
 
     with ExitStack() as stack:
         writer, *watchers = (stack.enter_context(session(number)) for number in range(count + 1))
         assert not znodes.ask(writer, packet(proto.Op.CREATE, schemas.CreateRequest, acl=OPEN_ACL_UNSAFE))
         for each in watchers:
             assert not znodes.ask(each, packet(proto.Op.ADD_WATCH, schemas.WatchesRequest, type=0))
-        with run.measured(f"a change of a znode that {count:,} sessions watch", MORE):
-            for _ in range(MORE):
+        with run.measured(f"a change of a znode that {count:,} sessions watch", SAMPLES):
+            for _ in range(SAMPLES):
                 assert not znodes.ask(writer, znodes.SET)
 
 
 def restart(run: Run, count: int) -> None:
-    """It ends the other client, too."""
+    """Measure startup after SIGKILL, which also ends the bystander."""
     run.create(count)
     for number in range(count):
         run.client.sock.sendall(rawwire.produce_request(0, f"t{number}", small_batch()))
@@ -235,14 +245,14 @@ def main() -> None:
     parser.add_argument("jobs", nargs="*", metavar="JOB", help=", ".join(by_name))
     names = parser.parse_args().jobs
     if unknown := set(names) - by_name.keys():
-        parser.error(f"there is no job {min(unknown)}")
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    print("| | processor time, ms | takes, ms | others wait, ms |\n|---|---|---|---|")
+        parser.error(f"unknown job {min(unknown)}; choose from {', '.join(by_name)}")
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    print("| | CPU time, ms | wall time, ms | others wait, ms |\n|---|---|---|---|")
     for job in map(by_name.__getitem__, names or by_name):
         for count in JOBS[job]:
             with (
-                WithPorts() as broker,
+                BrokerWithPorts() as broker,
                 closing(Client(broker.bootstrap)) as client,
                 bystander(broker.bootstrap) as worst_ms,
             ):

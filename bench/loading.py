@@ -1,12 +1,12 @@
-"""How long a restarted broker takes to load its transactions or offsets, and how long other requests wait meanwhile.
+"""Measure how long a restarted broker takes to load transactions or offsets, and the latency of other requests
+meanwhile.
 
     python bench/loading.py [--ids 100000] [--transactions 1]
     python bench/loading.py --commits 1000000 [--compacted]
 
-Each transactional id has done so many transactions, which leave four records each in __transaction_state until that is
-compacted; then there is one for each id. The commits are those of one group for 100 partitions, one after the other. The
-records are written into the log files; the broker that is measured finds them after a clean stop. With --compacted it could
-compact them before that, as one does while groups commit.
+Each transaction leaves four records in __transaction_state; compaction leaves one per ID. The commits come from one
+group and cycle through 100 partitions. The records are written directly to the log files, and the measured start
+follows a clean shutdown.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-import peers  # noqa: F401 - makes `harness` known
 import trio
 from procfs import CpuMeter
 
@@ -49,14 +48,14 @@ async def connect(bootstrap: str) -> Client:
 async def make_topic(bootstrap: str, key_type: int) -> None:
     async with await connect(bootstrap) as client:
         while True:
-            answer = await client.ask("FindCoordinator", 4, key_type=key_type, coordinator_keys=["first"])
-            if not answer.coordinators[0].error_code:
+            response = await client.ask("FindCoordinator", 4, key_type=key_type, coordinator_keys=["first"])
+            if not response.coordinators[0].error_code:
                 return
             await trio.sleep(0.01)
 
 
 def history(number: int, transactions: int) -> Iterator[Transaction]:
-    """All that was written about one transactional id, and is still there."""
+    """Yield the stored states of one transactional ID."""
     now_ms = int(time.time() * 1000)
     for epoch in range(max(1, transactions)):
         for state in HISTORY if transactions else HISTORY[-1:]:
@@ -66,8 +65,8 @@ def history(number: int, transactions: int) -> Iterator[Transaction]:
             )
 
 
-def fill(log_dir: Path, ids: int, transactions: int) -> int:
-    """Write the logs of a broker that is stopped; how many records."""
+def fill_transactions(log_dir: Path, ids: int, transactions: int) -> int:
+    """Write a stopped broker's transaction logs, and return the number of records."""
     folders = [log_dir / f"{TOPIC}-{index}" for index in range(PARTITIONS)]
     for folder in folders:
         folder.mkdir(exist_ok=True)
@@ -85,7 +84,7 @@ def fill(log_dir: Path, ids: int, transactions: int) -> int:
 
 
 def fill_offsets(log_dir: Path, commits: int) -> int:
-    """The same of one group that has committed so often."""
+    """Write one group's offset commits, and return the number of records."""
     folder = log_dir / f"{OFFSETS_TOPIC}-{partition_of(GROUP, PARTITIONS)}"
     folder.mkdir(exist_ok=True)
     now_ms = int(time.time() * 1000)
@@ -98,9 +97,9 @@ def fill_offsets(log_dir: Path, commits: int) -> int:
 
 
 def wait_compacted(log_dir: Path) -> None:
-    """Until no segment is longer than a broker leaves it."""
+    """Wait until the log cleaner has shrunk every oversized segment."""
     while True:
-        with suppress(FileNotFoundError):  # one has just gone
+        with suppress(FileNotFoundError):  # A segment was just deleted.
             if all(file.stat().st_size <= SEALED_BYTES for file in log_dir.glob(f"{OFFSETS_TOPIC}-*/*.log")):
                 return
         time.sleep(0.1)
@@ -115,28 +114,28 @@ async def has_offsets(client: Client) -> bool:
     return not (await client.ask("OffsetFetch", 5, group_id=GROUP, topics=[topic])).error_code
 
 
-async def loaded_after(
+async def measure_loading(
     bootstrap: str, is_loaded: Callable[[Client], Awaitable[bool]]
 ) -> tuple[float, list[float]]:
-    """Seconds until everything is there, and how long each other request took in the meantime."""
+    """Return the seconds until loading has finished, and the sorted latencies of other requests."""
     began = trio.current_time()
-    waits: list[float] = []
+    latencies: list[float] = []
 
-    async def others() -> None:
+    async def poll_metadata() -> None:
         async with await connect(bootstrap) as client:
             while True:
-                asked = trio.current_time()
+                sent_at = trio.current_time()
                 await client.ask("Metadata", topics=None)
-                waits.append(trio.current_time() - asked)
+                latencies.append(trio.current_time() - sent_at)
                 await trio.sleep(0.002)
 
     async with trio.open_nursery() as nursery, await connect(bootstrap) as client:
-        nursery.start_soon(others)
+        nursery.start_soon(poll_metadata)
         while not await is_loaded(client):  # noqa: ASYNC110
             await trio.sleep(0.02)
-        took = trio.current_time() - began
+        elapsed_s = trio.current_time() - began
         nursery.cancel_scope.cancel()
-    return took, sorted(waits)
+    return elapsed_s, sorted(latencies)
 
 
 def main() -> None:
@@ -144,25 +143,28 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--ids", type=int, default=100_000)
-    parser.add_argument("--transactions", type=int, default=1, help="of each; 0: compacted since")
-    parser.add_argument("--commits", type=int, help="load so many commits of offsets instead")
-    parser.add_argument("--compacted", action="store_true", help="with --commits: after a while")
-    given = parser.parse_args()
-    is_loaded = has_transactions if given.commits is None else has_offsets
+    parser.add_argument("--transactions", type=int, default=1, help="per ID; 0 simulates a compacted log")
+    parser.add_argument("--commits", type=int, help="load this many offset commits instead")
+    parser.add_argument("--compacted", action="store_true", help="with --commits: compact the log first")
+    arguments = parser.parse_args()
+    is_loaded = has_transactions if arguments.commits is None else has_offsets
     with tempfile.TemporaryDirectory() as folder:
         broker = PykbrokerProcess(Path(folder))
         broker.start()
-        trio.run(make_topic, broker.bootstrap, int(given.commits is None))
+        trio.run(make_topic, broker.bootstrap, int(arguments.commits is None))
         broker.stop()
         log_dir = broker.data_dir / "log"
-        if given.commits is None:
-            what, count = f"{given.ids} transactional ids", fill(log_dir, given.ids, given.transactions)
+        if arguments.commits is None:
+            what, count = (
+                f"{arguments.ids} transactional ids",
+                fill_transactions(log_dir, arguments.ids, arguments.transactions),
+            )
         else:
-            what, count = f"{COMMITTED} offsets", fill_offsets(log_dir, given.commits)
-        if given.compacted:
+            what, count = f"{COMMITTED} offsets", fill_offsets(log_dir, arguments.commits)
+        if arguments.compacted:
             broker.settings["log.cleaner.backoff.ms"] = "100"
-        broker.start()  # finds logs that no checkpoint knows, and leaves them in order
-        if given.compacted:
+        broker.start()  # Recover the logs, which have no checkpoint.
+        if arguments.compacted:
             wait_compacted(log_dir)
         broker.stop()
         started = time.perf_counter()
@@ -170,17 +172,17 @@ def main() -> None:
         ready_s = time.perf_counter() - started
         meter = CpuMeter(broker.pid)
         try:
-            took_s, waits = trio.run(loaded_after, broker.bootstrap, is_loaded)
+            took_s, latencies = trio.run(measure_loading, broker.bootstrap, is_loaded)
             cpu_us = meter.us_per(count)
         finally:
             broker.close()
     print(
         f"{what}, {count} records: ready after {ready_s:.2f} s, all loaded {took_s:.2f} s later, "
-        f"CPU {cpu_us:.1f} us a record"
+        f"CPU {cpu_us:.1f} us per record"
     )
-    if waits:
-        median, longest = 1e3 * waits[len(waits) // 2], 1e3 * waits[-1]
-        print(f"meanwhile Metadata took p50 {median:.1f} ms, longest {longest:.1f} ms")
+    if latencies:
+        median, longest = 1e3 * latencies[len(latencies) // 2], 1e3 * latencies[-1]
+        print(f"Metadata latency meanwhile: p50 {median:.1f} ms, maximum {longest:.1f} ms")
 
 
 if __name__ == "__main__":

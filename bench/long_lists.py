@@ -1,10 +1,10 @@
-"""What a long list in a request does to another client: for each list of each API, in its newest version.
+"""Measure how a long array in a request affects another client, for each array in each API's newest version.
 
-    python bench/long_lists.py                        all of them, in a quarter of an hour
-    python bench/long_lists.py Produce ListOffsets    those of these APIs
+    python bench/long_lists.py                        all APIs, in 15 minutes
+    python bench/long_lists.py Produce ListOffsets    selected APIs
 
-Every request is nearly as large as a broker takes one, and names the same thing or always another one. Meanwhile another
-client asks for the metadata of one topic, again and again. Rows in which it waited for more than 50 ms have a star.
+Each request is close to the size limit, with identical or distinct elements. A star marks the rows in which another
+client's Metadata latency exceeded 50 ms.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any
 
-from bystander import KNOWN, bystander
+from bystander import TOPIC, bystander
 
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker_conformance.harness import rawwire
@@ -24,39 +24,39 @@ from wire import schema
 from wire.headers import build_request_header
 from wire.schema import Array, Group, Type
 
-MOST_BYTES = 3_900_000
-MOST_ELEMENTS = 2_000_000
-SAMPLE = 3_000  # elements, to find out how long they are
-PATIENCE_S = 60.0
-LONG_MS = 50.0
+MAX_BYTES = 3_900_000
+MAX_ELEMENTS = 2_000_000
+SAMPLE_ELEMENTS = 3_000  # Used to estimate the size of an element.
+TIMEOUT_S = 60.0
+SLOW_MS = 50.0
 NUMBERS = (schema.Int32, schema.Int64, schema.Uint32)
 
 Path = tuple[str, ...]
 
 
-def lists(group: Group, version: int, path: Path = ()) -> Iterator[Path]:
-    """Where lists are: the names of the fields on the way."""
+def array_paths(group: Group, version: int, path: Path = ()) -> Iterator[Path]:
+    """Yield the field path of each array."""
     for field in group.fields:
         if version in field.versions and isinstance(field.type, Array):
             yield (*path, field.name)
             if isinstance(field.type.element, Group):
-                yield from lists(field.type.element, version, (*path, field.name))
+                yield from array_paths(field.type.element, version, (*path, field.name))
 
 
 def value(kind: Type | Group | Array, version: int, number: int | None = None) -> Any:
-    """An ordinary value; with a number one that differs from those with others, in the first field that can."""
+    """Return a typical value. `number` makes it distinct, in the first field that allows that."""
     if isinstance(kind, Array):
         return [value(kind.element, version)]
     if isinstance(kind, Group):
-        made = {}
+        values = {}
         for field in kind.fields:
             if version in field.versions:
-                made[field.name] = value(field.type, version, number)
+                values[field.name] = value(field.type, version, number)
                 if field.type in (schema.String, schema.Uuid, *NUMBERS):
                     number = None
-        return kind(**made)
+        return kind(**values)
     if kind is schema.String:
-        return KNOWN if number is None else f"{number:x}"
+        return TOPIC if number is None else f"{number:x}"
     if kind is schema.Uuid:
         return (number or 1).to_bytes(16, "big")
     if kind in (schema.Records, schema.Bytes):
@@ -64,10 +64,10 @@ def value(kind: Type | Group | Array, version: int, number: int | None = None) -
     return kind.default if number is None or kind not in NUMBERS else number
 
 
-def frame(api: Api, path: Path, count: int, differ: bool) -> bytes:
-    """A request with so many elements in that list, and one in each of the others."""
+def frame(api: Api, path: Path, count: int, distinct: bool) -> bytes:
+    """Build a request with `count` elements in the array at `path`, and one in every other array."""
     request, _ = api.messages()
-    whole = at = value(request, api.highest)
+    root = at = value(request, api.highest)
     group: Group = request
     for name in path:
         kind = next(field.type for field in group.fields if field.name == name)
@@ -75,39 +75,41 @@ def frame(api: Api, path: Path, count: int, differ: bool) -> bytes:
         if name is path[-1]:
             one = value(kind.element, api.highest)
             rows = (
-                [value(kind.element, api.highest, each) for each in range(count)] if differ else [one] * count
+                [value(kind.element, api.highest, each) for each in range(count)]
+                if distinct
+                else [one] * count
             )
             setattr(at, name, rows)
         elif isinstance(kind.element, Group):
             at, group = getattr(at, name)[0], kind.element
     head = build_request_header(api.key, api.highest, 1, "bench")
-    body = b"".join((head, *map(bytes, request.build(api.highest, whole))))
+    body = b"".join((head, *map(bytes, request.build(api.highest, root))))
     return len(body).to_bytes(4, "big") + body
 
 
-def longest(api: Api, path: Path, differ: bool) -> tuple[int, bytes]:
-    """The number of elements, and the request."""
-    one, some = (len(frame(api, path, count, differ)) for count in (1, SAMPLE))
-    each = (some - one) / (SAMPLE - 1) + 3 * differ  # larger numbers are longer texts
-    count = min(MOST_ELEMENTS, int(MOST_BYTES / each))
-    return count, frame(api, path, count, differ)
+def largest_request(api: Api, path: Path, distinct: bool) -> tuple[int, bytes]:
+    """Return the element count and frame of the largest request."""
+    one, some = (len(frame(api, path, count, distinct)) for count in (1, SAMPLE_ELEMENTS))
+    each = (some - one) / (SAMPLE_ELEMENTS - 1) + 3 * distinct  # Larger numbers make longer strings.
+    count = min(MAX_ELEMENTS, int(MAX_BYTES / each))
+    return count, frame(api, path, count, distinct)
 
 
-def measure(bootstrap: str, api: Api, path: Path, differ: bool, worst_ms: Callable[[], float]) -> str:
-    """One row of the table."""
-    count, asked = longest(api, path, differ)
+def measure(bootstrap: str, api: Api, path: Path, distinct: bool, worst_ms: Callable[[], float]) -> str:
+    count, request_frame = largest_request(api, path, distinct)
     worst_ms()
     begin = time.perf_counter()
     try:
-        with closing(rawwire.connect(bootstrap, PATIENCE_S)) as sock:
-            sock.sendall(asked)
+        with closing(rawwire.connect(bootstrap, TIMEOUT_S)) as sock:
+            sock.sendall(request_frame)
             outcome = f"{len(rawwire.read_frame(sock))}"
     except OSError as error:
         outcome = type(error).__name__
-    took, worst = time.perf_counter() - begin, worst_ms()
-    star = " *" if worst > LONG_MS else ""
-    names = "all different" if differ else "the same"
-    return f"| {api.name} v{api.highest} {'.'.join(path)} | {count} {names} | {outcome} | {took:.1f} | {worst:.0f}{star} |"
+    elapsed_s, worst = time.perf_counter() - begin, worst_ms()
+    star = " *" if worst > SLOW_MS else ""
+    names = "distinct" if distinct else "identical"
+    title = f"{api.name} v{api.highest} {'.'.join(path)}"
+    return f"| {title} | {count} {names} | {outcome} | {elapsed_s:.1f} | {worst:.0f}{star} |"
 
 
 def main() -> None:
@@ -116,16 +118,16 @@ def main() -> None:
     )
     parser.add_argument("apis", nargs="*", metavar="API")
     arguments = parser.parse_args()
-    print("| list | elements | bytes of the answer | s | others wait, ms |")
+    print("| list | elements | response bytes | s | others wait, ms |")
     print("|---" * 5 + "|")
     with PykbrokerProcess() as broker, bystander(broker.bootstrap) as worst_ms:
         for api in APIS:
             if arguments.apis and api.name not in arguments.apis:
                 continue
             request, _ = api.messages()
-            for path in lists(request, api.highest):
-                for differ in (False, True):
-                    print(measure(broker.bootstrap, api, path, differ, worst_ms), flush=True)
+            for path in array_paths(request, api.highest):
+                for distinct in (False, True):
+                    print(measure(broker.bootstrap, api, path, distinct, worst_ms), flush=True)
 
 
 if __name__ == "__main__":

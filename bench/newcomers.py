@@ -1,17 +1,16 @@
-"""What newcomers cost a broker: those who log in, and those who only take up room.
+"""Measure the cost of new connections: SASL authentication, announced frames and stalled TLS handshakes.
 
-    python bench/newcomers.py                   all of it, under a minute
-    python bench/newcomers.py --only logins     some of: logins, announced, handshakes
+    python bench/newcomers.py                   everything, in under a minute
+    python bench/newcomers.py --only logins     any of: logins, announced, handshakes
     python bench/newcomers.py --share 0.1       a tenth of the counts
 
-logins         by each mechanism: how many a second from four connections at once, and the CPU time that the broker's loop
-               takes for one message of a login: the median and the most of 200 logins, one after the other. The first row
-               is a yardstick: ApiVersions, which is answered at once, on a connection that stays
-announced      1,000 connections that each announce a request of 100 MiB and send a byte of it: how much memory they cost
-handshakes     10,000 connections to a listener with TLS, of which half say nothing and half begin a handshake and never go
-               on: when they are cut, and how long others take meanwhile to connect by TLS and to be answered
+logins         authentications per second from four threads, and the event loop's CPU time per SASL message;
+               the first row is a baseline of ApiVersions on one open connection
+announced      the memory for 1,000 connections that each announce 100 MiB and send one byte
+handshakes     10,000 TLS connections, half silent and half stalled after the ClientHello: when the broker
+               closes them, and other clients' latency meanwhile
 
-To be reached on a quiet machine: 200 logins a second by SCRAM, 1 ms of the loop for a message, 32 MiB, cut after 10 s.
+Targets on an idle machine: 200 SCRAM authentications/s, 1 ms per message, 32 MiB, closed after 10 s.
 """
 
 from __future__ import annotations
@@ -31,7 +30,6 @@ from contextlib import closing, suppress
 from functools import lru_cache
 from statistics import median
 
-import peers  # noqa: F401  # makes the harness importable
 from procfs import CpuMeter, loop_cpu_s, resident_mb
 
 from pykbroker.core.security import client_logins
@@ -48,49 +46,46 @@ SETTINGS = {
 }
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 ANNOUNCED_BYTES = 100 << 20
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
-# A client derives its keys anew for each login, which takes it milliseconds; here the broker is measured.
+# Cache the client's key derivation, which takes milliseconds, so that only the broker is measured.
 client_logins.salted_password = lru_cache(client_logins.salted_password)
 
 
-# --- logins
-
-
-def login_of(mechanism: str) -> ClientLogin:
+def sasl_client(mechanism: str) -> ClientLogin:
     if mechanism == "PLAIN":
         return PlainClient(USER, PASSWORD)
     return ScramClient(mechanism, USER, PASSWORD, os.urandom(12).hex())
 
 
-def log_in(address: str, mechanism: str, after: Callable[[], None] = lambda: None) -> None:
-    """after: is called when a message of the login has been answered."""
-    with closing(rawwire.connect(address, PATIENCE_S)) as sock:
+def authenticate(address: str, mechanism: str, on_response: Callable[[], None] = lambda: None) -> None:
+    """Authenticate on a new connection, calling `on_response` after each response."""
+    with closing(rawwire.connect(address, TIMEOUT_S)) as sock:
         sock.sendall(rawwire.request(SASL_HANDSHAKE, 1, 1, rawwire.string(mechanism)))
         rawwire.read_frame(sock)
-        after()
-        login = login_of(mechanism)
-        message: bytes | None = login.first()
+        on_response()
+        client = sasl_client(mechanism)
+        message: bytes | None = client.first()
         while message is not None:
             sock.sendall(rawwire.request(SASL_AUTHENTICATE, 1, 1, struct.pack(">i", len(message)) + message))
-            answer = rawwire.read_frame(sock)
-            after()
-            code, length = struct.unpack_from(">hh", answer, 4)
-            assert code == 0, answer[8 : 8 + length]
-            # Behind a text that is null and a length; before the lifetime.
-            message = login.answer(answer[12:-8])
+            response = rawwire.read_frame(sock)
+            on_response()
+            code, length = struct.unpack_from(">hh", response, 4)
+            assert code == 0, response[8 : 8 + length]
+            # Skip the null error message and the length prefix; drop the session lifetime.
+            message = client.answer(response[12:-8])
 
 
 class LoopMeter:
-    """CPU time of the broker's loop from one call to the next, in microseconds."""
+    """Records the event loop's CPU microseconds between samples."""
 
     def __init__(self, broker: PykbrokerProcess) -> None:
         self._pid = broker.pid
         self.spent_us: list[float] = []
         self._before_s = loop_cpu_s(self._pid)
 
-    def note(self) -> None:
-        time.sleep(0.0005)  # the loop is at rest again, and its time is told
+    def sample(self) -> None:
+        time.sleep(0.0005)  # Let the loop go idle, so that the kernel updates its CPU time.
         now_s = loop_cpu_s(self._pid)
         self.spent_us.append((now_s - self._before_s) * 1e6)
         self._before_s = now_s
@@ -99,30 +94,30 @@ class LoopMeter:
         return f"{median(self.spent_us):,.0f} | {max(self.spent_us):,.0f}"
 
 
-def measure_logins(broker: PykbrokerProcess, share: float) -> None:
+def measure_authentication(broker: PykbrokerProcess, share: float) -> None:
     address = broker.listeners["SASL_PLAINTEXT"]
-    print("| mechanism | logins/s | broker CPU us a login | loop us a message: median | most |")
+    print("| mechanism | authentications/s | broker CPU us each | loop us per message: median | max |")
     print("|---|---|---|---|---|")
-    with closing(rawwire.connect(broker.bootstrap, PATIENCE_S)) as sock:
+    with closing(rawwire.connect(broker.bootstrap, TIMEOUT_S)) as sock:
         meter = LoopMeter(broker)
         for _ in range(int(400 * share)):
             sock.sendall(rawwire.request(rawwire.API_VERSIONS, 0, 1, b""))
             rawwire.read_frame(sock)
-            meter.note()
+            meter.sample()
     print(f"| (ApiVersions) | | | {meter} |", flush=True)
     for mechanism in MECHANISMS:
         for _ in range(20):
-            log_in(address, mechanism)  # the broker imports what it needs
+            authenticate(address, mechanism)  # Warm up.
         meter = LoopMeter(broker)
         for _ in range(int(200 * share)):
-            log_in(address, mechanism, meter.note)
+            authenticate(address, mechanism, meter.sample)
         count = int(500 * share)
 
-        def many(mechanism: str = mechanism, count: int = count) -> None:
+        def authenticate_repeatedly(mechanism: str = mechanism, count: int = count) -> None:
             for _ in range(count):
-                log_in(address, mechanism)
+                authenticate(address, mechanism)
 
-        threads = [threading.Thread(target=many) for _ in range(4)]
+        threads = [threading.Thread(target=authenticate_repeatedly) for _ in range(4)]
         cpu, begin = CpuMeter(broker.pid), time.monotonic()
         for each in threads:
             each.start()
@@ -132,18 +127,15 @@ def measure_logins(broker: PykbrokerProcess, share: float) -> None:
         print(f"| {mechanism} | {rate:,.0f} | {cpu.us_per(4 * count):,.0f} | {meter} |", flush=True)
 
 
-# --- those who only take up room
-
-
 def measure_announced(broker: PykbrokerProcess, share: float) -> None:
     count = int(1000 * share)
     address = broker.bootstrap
-    connections = [rawwire.connect(address, PATIENCE_S) for _ in range(count)]
+    connections = [rawwire.connect(address, TIMEOUT_S) for _ in range(count)]
     rawwire.api_versions(address)
     before_mb = resident_mb(broker.pid)
     for sock in connections:
         sock.sendall(struct.pack(">i", ANNOUNCED_BYTES) + b"\0")
-    rawwire.api_versions(address)  # answered behind them
+    rawwire.api_versions(address)  # Handled after the announcements.
     time.sleep(0.5)
     cost = (resident_mb(broker.pid) - before_mb) * 1e6 / (1 << 20)
     print(f"{count:,} connections that announce 100 MiB each cost {cost:.1f} MiB")
@@ -151,92 +143,94 @@ def measure_announced(broker: PykbrokerProcess, share: float) -> None:
         sock.close()
 
 
-def greeting() -> bytes:
-    """The first message of a TLS handshake."""
-    said = ssl.MemoryBIO()
-    client = ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), said, server_hostname="localhost")
+def client_hello() -> bytes:
+    outgoing = ssl.MemoryBIO()
+    client = ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost")
     with suppress(ssl.SSLWantReadError):
         client.do_handshake()
-    return said.read()
+    return outgoing.read()
 
 
 def measure_handshakes(broker: PykbrokerProcess, share: float) -> None:
-    """Others come in from a thread of their own."""
-    count, address, words = int(10_000 * share), broker.listeners["SSL"], greeting()
+    count, address, hello = int(10_000 * share), broker.listeners["SSL"], client_hello()
     context = ssl.create_default_context(cafile=broker.ca_file)
-    waits_s: list[float] = []
-    refused: list[OSError] = []
-    over = threading.Event()
+    latencies_s: list[float] = []
+    failures: list[OSError] = []
+    done = threading.Event()
 
-    def come_in() -> None:
-        while not over.wait(0.05):
+    def connect_repeatedly() -> None:
+        while not done.wait(0.05):
             begin = time.monotonic()
             try:
                 with context.wrap_socket(
-                    rawwire.connect(address, PATIENCE_S), server_hostname="localhost"
+                    rawwire.connect(address, TIMEOUT_S), server_hostname="localhost"
                 ) as sock:
                     sock.sendall(rawwire.request(rawwire.API_VERSIONS, 0, 1, b""))
                     rawwire.read_frame(sock)  # type: ignore[arg-type]
-                waits_s.append(time.monotonic() - begin)
+                latencies_s.append(time.monotonic() - begin)
             except OSError as error:
-                refused.append(error)
+                failures.append(error)
 
-    before_mb, most_mb, begin = resident_mb(broker.pid), 0.0, time.monotonic()
+    before_mb, peak_mb, begin = resident_mb(broker.pid), 0.0, time.monotonic()
     cpu, loop_s = CpuMeter(broker.pid), loop_cpu_s(broker.pid)
-    others = threading.Thread(target=come_in)
+    others = threading.Thread(target=connect_repeatedly)
     others.start()
-    lasted_s: list[float] = []
+    lifetimes_s: list[float] = []
     with selectors.DefaultSelector() as selector:
         for number in range(count):
-            sock = socket.create_connection(rawwire.parse_address(address), PATIENCE_S)
+            sock = socket.create_connection(rawwire.parse_address(address), TIMEOUT_S)
             if number % 2:
-                sock.sendall(words)
+                sock.sendall(hello)
             selector.register(sock, selectors.EVENT_READ, time.monotonic())
         print(
-            f"{count:,} connections that never finish their handshake: all there after {time.monotonic() - begin:.1f} s",
+            f"{count:,} stalled handshakes: all connected after {time.monotonic() - begin:.1f} s",
             flush=True,
         )
         while selector.get_map():
-            most_mb = max(most_mb, resident_mb(broker.pid))
+            peak_mb = max(peak_mb, resident_mb(broker.pid))
             for key, _ in selector.select(1.0):
                 sock = key.fileobj  # type: ignore[assignment]
                 try:
-                    is_over = not sock.recv(1 << 16)
+                    is_closed = not sock.recv(1 << 16)
                 except OSError:
-                    is_over = True
-                if is_over:
-                    lasted_s.append(time.monotonic() - key.data)
+                    is_closed = True
+                if is_closed:
+                    lifetimes_s.append(time.monotonic() - key.data)
                     selector.unregister(sock)
                     sock.close()
-    over.set()
+    done.set()
     others.join()
     print(
-        f"they were cut after {min(lasted_s):.1f} to {max(lasted_s):.1f} s, and cost {most_mb - before_mb:.0f} MB"
+        f"closed after {min(lifetimes_s):.1f} to {max(lifetimes_s):.1f} s; memory: {peak_mb - before_mb:.0f} MB"
     )
     print(
-        f"the broker worked {cpu.us_per(1) / 1e6:.1f} s for them, its loop {loop_cpu_s(broker.pid) - loop_s:.1f} s"
+        f"broker CPU time: {cpu.us_per(1) / 1e6:.1f} s, event loop: {loop_cpu_s(broker.pid) - loop_s:.1f} s"
     )
     print(
-        f"{len(waits_s)} others came in meanwhile, and {len(refused)} did not, after "
-        f"{median(waits_s) * 1e3:.0f} ms in the median, {max(waits_s) * 1e3:.0f} ms at most"
+        f"other clients: {len(latencies_s)} connected, {len(failures)} failed; latency: "
+        f"median {median(latencies_s) * 1e3:.0f} ms, maximum {max(latencies_s) * 1e3:.0f} ms"
     )
 
 
-MEASURES = {"logins": measure_logins, "announced": measure_announced, "handshakes": measure_handshakes}
+MEASURES = {
+    "logins": measure_authentication,
+    "announced": measure_announced,
+    "handshakes": measure_handshakes,
+}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--only", default=",".join(MEASURES), help=f"some of {','.join(MEASURES)}")
-    parser.add_argument("--share", type=float, default=1.0, help="of the full counts (default 1.0)")
+    parser.add_argument("--only", default=",".join(MEASURES), help=f"any of {','.join(MEASURES)}")
+    parser.add_argument("--share", type=float, default=1.0, help="scale the counts by this (default 1.0)")
     arguments = parser.parse_args()
     chosen = arguments.only.split(",")
     if unknown := set(chosen) - set(MEASURES):
-        parser.error(f"--only knows {', '.join(MEASURES)}, not {', '.join(sorted(unknown))}")
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+        parser.error(f"--only accepts {', '.join(MEASURES)}, not {', '.join(sorted(unknown))}")
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     for name in chosen:
         with PykbrokerProcess(settings=SETTINGS, protocols=("SASL_PLAINTEXT", "SSL")) as broker:
             MEASURES[name](broker, arguments.share)

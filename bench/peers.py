@@ -1,4 +1,4 @@
-"""The brokers that a bench run compares: ours, peers that are fetched, and whatever answers at an address."""
+"""The brokers to compare: pykbroker, downloaded brokers, and brokers that already run."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ from pykbroker_conformance.reference.kafka import ApacheKafka
 
 @dataclass
 class Target:
-    """One broker in a run, or one cluster. process: None for an address. pids: tell its CPU time, if they are known.
+    """A broker or cluster to measure.
 
-    ca_file: whom clients trust, who then speak TLS.
+    Attributes:
+        process: None if it was not started by this run.
+        ca_file: If set, clients use TLS and trust this CA.
     """
 
     name: str
@@ -25,9 +27,7 @@ class Target:
 
 
 def make(name: str, fast: bool = True, protocols: tuple[str, ...] = ()) -> BrokerProcess:
-    """A fresh broker of one of the kinds that we can start; `fast` lets the JVM compile as it likes. protocols: of further
-    listeners.
-    """
+    """Create a broker without starting it. `fast` enables the JVM's full JIT, and `protocols` adds listeners."""
     if name == "pykbroker":
         return PykbrokerProcess(protocols=protocols)
     if name == "tansu":
@@ -38,23 +38,18 @@ def make(name: str, fast: bool = True, protocols: tuple[str, ...] = ()) -> Broke
     return ApacheKafka(tuned_for_speed=fast, protocols=protocols)
 
 
-def started(name: str, with_tls: bool = False) -> Target:
-    """Raises: Unavailable, StartFailed."""
+def start_target(name: str, with_tls: bool = False) -> Target:
     process = make(name, protocols=("SSL",) if with_tls else ())
     process.start()
     if with_tls:
-        assert isinstance(process, PykbrokerProcess | ApacheKafka), f"{name} has no TLS here"
+        assert isinstance(process, PykbrokerProcess | ApacheKafka), f"--tls is not supported for {name}"
         return Target(name, process.listeners["SSL"], process, (process.pid,), str(process.ca_file))
     return Target(name, process.bootstrap, process, (process.pid,))
 
 
-def at_address(text: str) -> Target:
-    """`NAME=HOST:PORT` or `NAME=HOST:PORT/PID`.
-
-    Raises: ValueError.
-    """
+def parse_target(text: str) -> Target:
     name, equals, rest = text.partition("=")
     bootstrap, _, pid = rest.partition("/")
     if not equals or ":" not in bootstrap:
-        raise ValueError(f"a peer is NAME=HOST:PORT or NAME=HOST:PORT/PID, not {text}")
+        raise ValueError(f"a peer must be NAME=HOST:PORT or NAME=HOST:PORT/PID, not {text}")
     return Target(name, bootstrap, None, (int(pid),) if pid else ())

@@ -9,17 +9,16 @@ from contextlib import suppress
 from pathlib import Path
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-_SCHEDULED = 2  # Linux: the clock of what a process has run is numbered by the process's id and this
-REST_S, MOST_BUSY_S, PATIENCE_S = 1.0, 0.1, 20.0
+_CPUCLOCK_SCHED = 2  # Linux's CPUCLOCK_SCHED. With a PID, it forms the ID of that process's CPU clock.
+POLL_INTERVAL_S, MAX_BUSY_S, IDLE_TIMEOUT_S = 1.0, 0.1, 20.0
 
 
 def children(pid: int) -> list[int]:
-    """Those that any of its threads has started."""
-    found: list[int] = []
+    pids: list[int] = []
     for thread in Path(f"/proc/{pid}/task").glob("*/children"):
         with suppress(OSError):
-            found += map(int, thread.read_text().split())
-    return found
+            pids += map(int, thread.read_text().split())
+    return pids
 
 
 def _tree(*pids: int) -> Iterator[int]:
@@ -31,40 +30,40 @@ def _tree(*pids: int) -> Iterator[int]:
 
 
 def cpu_s(*pids: int) -> float | None:
-    """User and system seconds so far of all together; None without a pid."""
+    """Return the total user and system time of the process trees, or None without a PID."""
     if not pids:
         return None
     total = 0.0
     for member in _tree(*pids):
         with suppress(OSError):
-            total += time.clock_gettime(~member << 3 | _SCHEDULED)
+            total += time.clock_gettime(~member << 3 | _CPUCLOCK_SCHED)
     return total
 
 
 def loop_cpu_s(pid: int) -> float:
-    """CPU time of the broker's first thread, which runs its loop."""
+    """Return the CPU time of the main thread, which runs the event loop."""
     with open(f"/proc/{pid}/task/{pid}/schedstat") as file:
         return int(file.read().split()[0]) / 1e9
 
 
 def wait_until_idle(*pids: int) -> None:
-    """Returns when the disk has what was written, and all together take less than a tenth of a core, or after PATIENCE_S.
+    """Sync the disks and wait until the processes use under 10% of a core, for at most IDLE_TIMEOUT_S.
 
-    What is still to be written, compiled or deleted would else be paid by whoever is measured next.
+    Otherwise the next measurement would pay for pending writeback, compilation or deletion.
     """
     os.sync()
-    ends = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + IDLE_TIMEOUT_S
     used_s = cpu_s(*pids) or 0.0
-    while time.monotonic() < ends:
+    while time.monotonic() < deadline:
         before_s = used_s
-        time.sleep(REST_S)
+        time.sleep(POLL_INTERVAL_S)
         used_s = cpu_s(*pids) or 0.0
-        if used_s - before_s < MOST_BUSY_S:
+        if used_s - before_s < MAX_BUSY_S:
             return
 
 
 def resident_mb(*pids: int) -> float:
-    """VmRSS in MB (10^6 bytes) of all together."""
+    """Return the total VmRSS of the process trees in MB (10^6 bytes)."""
     total_kib = 0
     for member in _tree(*pids):
         try:
@@ -76,14 +75,14 @@ def resident_mb(*pids: int) -> float:
 
 
 def machine_busy_s() -> tuple[float, float]:
-    """(busy, all) CPU seconds of the machine since boot."""
+    """Return the machine's busy and total CPU seconds since boot."""
     with open("/proc/stat") as file:
         ticks = [int(number) for number in file.readline().split()[1:9]]
     return (sum(ticks) - ticks[3] - ticks[4]) / _TICKS_PER_S, sum(ticks) / _TICKS_PER_S
 
 
 class CpuMeter:
-    """The CPU time that processes spend between two moments, by operation."""
+    """Measures the CPU time of processes per operation, from its creation on."""
 
     def __init__(self, *pids: int) -> None:
         self._pids = pids

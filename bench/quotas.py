@@ -1,7 +1,7 @@
-"""What quotas cost a client that stays within them: one broker takes one-record Produce requests with and without, in turns.
+"""Measure the overhead of a quota that is never reached, on one-record Produce requests.
 
 python bench/quotas.py
-python bench/quotas.py --key request_percentage      the quota for which the broker measures its own time
+python bench/quotas.py --key request_percentage      makes the broker time each request
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from wire.messages.alter_client_quotas import EntityData, OpData, RequestEntryDa
 
 REQUESTS = 10_000
 NEVER_REACHED = 1e12
-WAYS = {"64 in flight": pipelined, "50 connections": many_connections}
-ROWS = [Row(way, "cpu_us", f"Produce of one, {way}: broker CPU us", False, 1) for way in WAYS]
+MODES = {"64 in flight": pipelined, "50 connections": many_connections}
+ROWS = [Row(mode, "cpu_us", f"Produce of one, {mode}: broker CPU us", False, 1) for mode in MODES]
 
 
 def set_quota(client: Client, key: str, is_on: bool) -> None:
-    """On all users."""
+    """Set or remove the default user quota."""
     change = OpData(key=key, value=NEVER_REACHED, remove=not is_on)
     entry = RequestEntryData(entity=[EntityData(entity_type="user", entity_name=None)], ops=[change])
-    (answer,) = client.ask("AlterClientQuotas", 1, entries=[entry]).entries
-    assert not answer.error_code, answer
+    (result,) = client.ask("AlterClientQuotas", 1, entries=[entry]).entries
+    assert not result.error_code, result
 
 
 def main() -> None:
@@ -42,10 +42,10 @@ def main() -> None:
     with PykbrokerProcess() as broker, closing(Client(broker.bootstrap)) as client:
         target = Target("pykbroker", broker.bootstrap, broker, (broker.pid,))
         for _ in range(arguments.rounds):
-            for way, how in WAYS.items():
+            for mode, run in MODES.items():
                 for name in results.brokers:
                     set_quota(client, arguments.key, name == "with")
-                    results.add(way, name, produce_one(target, REQUESTS, how))
+                    results.add(mode, name, produce_one(target, REQUESTS, run))
     print(render(results, ROWS))
 
 

@@ -1,13 +1,13 @@
-"""What reading and writing records costs, without a broker: each format, each codec, and the libraries that could do it.
+"""Compare record formats, compression codecs and the installed libraries for them, without a broker.
 
     python bench/records.py [--rounds 15] [--only codecs,formats]
 
-Codecs: MB/s of unpacked bytes, for the records of a batch of 16 KiB and of 1 MiB (lines of JSON with few distinct words).
-"holds a limit": whether 64 MiB of zeros, unpacked with a limit of 1 MiB, stay below it; - where the library takes no limit.
-A library that is not installed is left out.
+Codecs: uncompressed MB/s for 16 KiB and 1 MiB of repetitive JSON. "holds a limit" says whether decompressing 64 MiB of
+zeros respects a 1 MiB limit; "-" means that the library accepts no limit.
 
-Formats: us a record, for batches of 100 records of 100 bytes. All figures are the best of the rounds: the machine may be
-busy with other work. Set PYKBROKER_PLAIN=1 to measure without the C extension.
+Formats: microseconds per record, in batches of 100 records of 100 bytes. PYKBROKER_PLAIN=1 disables the C extension.
+
+Each figure is the best of all rounds.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ SIZES = (16 << 10, 1 << 20)
 LIMIT = 1 << 20
 BOMB = bytes(64 << 20)
 COUNT = 100
-OLD_CODECS = (Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4)  # that message sets have
+LEGACY_CODECS = (Codec.NONE, Codec.GZIP, Codec.SNAPPY, Codec.LZ4)
 RECORDS = [Record(i, 1_700_000_000_000 + i, b"k%d" % i, b"v" * 100) for i in range(COUNT)]
 
 Pack = Callable[[bytes], Any]
-Unpack = Callable[[bytes, int], Any]  # packed data and the limit
+Unpack = Callable[[bytes, int], Any]  # Takes the compressed data and the limit.
 
 
 class Candidate(NamedTuple):
-    """One way to pack and unpack. is_bounded: `unpack` hands the limit on."""
+    """One library's implementation of a codec. `is_bounded` is true if it accepts a limit."""
 
     name: str
     pack: Pack
@@ -49,8 +49,7 @@ class Candidate(NamedTuple):
     is_bounded: bool = True
 
 
-def best(run: Callable[[], Any], rounds: int) -> float:
-    """Seconds."""
+def min_seconds(run: Callable[[], Any], rounds: int) -> float:
     lowest = float("inf")
     for _ in range(rounds):
         start = time.perf_counter()
@@ -63,16 +62,16 @@ def best(run: Callable[[], Any], rounds: int) -> float:
 
 
 def lines_of_json(size: int) -> bytes:
-    dice = random.Random(1)
-    words = [f"{dice.getrandbits(40):x}" for _ in range(500)]
+    rng = random.Random(1)
+    words = [f"{rng.getrandbits(40):x}" for _ in range(500)]
     out = bytearray()
     while len(out) < size:
         event = {
-            "id": dice.getrandbits(40),
-            "user": dice.choice(words),
-            "url": "/".join(dice.choices(words, k=3)),
+            "id": rng.getrandbits(40),
+            "user": rng.choice(words),
+            "url": "/".join(rng.choices(words, k=3)),
         }
-        out += json.dumps({**event, "event": dice.choice(["click", "view", "buy"]), "at": len(out)}).encode()
+        out += json.dumps({**event, "event": rng.choice(["click", "view", "buy"]), "at": len(out)}).encode()
     return bytes(out[:size])
 
 
@@ -97,17 +96,17 @@ def zlib_like(name: str, module: Any, level: int) -> Candidate:
     )
 
 
-def of_gzip() -> Iterator[Candidate]:
+def gzip_candidates() -> Iterator[Candidate]:
     yield zlib_like("zlib", zlib, 1)
     yield zlib_like("zlib", zlib, 6)
     yield zlib_like("isal", importlib.import_module("isal.isal_zlib"), 2)
 
 
-def of_zlib_ng() -> Iterator[Candidate]:
+def zlib_ng_candidates() -> Iterator[Candidate]:
     yield zlib_like("zlib-ng", importlib.import_module("zlib_ng.zlib_ng"), 6)
 
 
-def of_cramjam(codec: str) -> Iterator[Candidate]:
+def cramjam_candidates(codec: str) -> Iterator[Candidate]:
     module = getattr(importlib.import_module("cramjam"), codec)
     name = f"cramjam.{codec}"
     if codec == "snappy":
@@ -118,28 +117,28 @@ def of_cramjam(codec: str) -> Iterator[Candidate]:
         yield Candidate(name, module.compress, lambda packed, limit: module.decompress(packed), False)
 
 
-def of_python_snappy() -> Iterator[Candidate]:
+def python_snappy_candidates() -> Iterator[Candidate]:
     module = importlib.import_module("snappy")
     yield Candidate(
         "python-snappy, raw", module.compress, lambda packed, limit: module.decompress(packed), False
     )
 
 
-def of_lz4() -> Iterator[Candidate]:
+def lz4_candidates() -> Iterator[Candidate]:
     module = importlib.import_module("lz4.frame")
 
     def with_level(level: int) -> Candidate:
-        how = {"compression_level": level, "block_size": module.BLOCKSIZE_MAX64KB, "block_linked": False}
+        options = {"compression_level": level, "block_size": module.BLOCKSIZE_MAX64KB, "block_linked": False}
         return Candidate(
             f"lz4.frame, level {level}",
-            lambda data: module.compress(data, store_size=False, **how),
+            lambda data: module.compress(data, store_size=False, **options),
             lambda packed, limit: module.LZ4FrameDecompressor().decompress(packed, max_length=limit),
         )
 
     yield from map(with_level, (0, 3, 9))
 
 
-def of_stdlib_zstd() -> Iterator[Candidate]:
+def stdlib_zstd_candidates() -> Iterator[Candidate]:
     try:
         module = importlib.import_module("compression.zstd")
     except ImportError:
@@ -151,7 +150,7 @@ def of_stdlib_zstd() -> Iterator[Candidate]:
     )
 
 
-def of_zstandard() -> Iterator[Candidate]:
+def zstandard_candidates() -> Iterator[Candidate]:
     module = importlib.import_module("zstandard")
     pack = module.ZstdCompressor(level=3).compress
     unpacker = module.ZstdDecompressor()
@@ -164,10 +163,10 @@ def of_zstandard() -> Iterator[Candidate]:
 
 
 CANDIDATES: dict[Codec, list[Callable[[], Iterator[Candidate]]]] = {
-    Codec.GZIP: [of_gzip, of_zlib_ng, lambda: of_cramjam("gzip")],
-    Codec.SNAPPY: [lambda: of_cramjam("snappy"), of_python_snappy],
-    Codec.LZ4: [of_lz4, lambda: of_cramjam("lz4")],
-    Codec.ZSTD: [of_stdlib_zstd, of_zstandard, lambda: of_cramjam("zstd")],
+    Codec.GZIP: [gzip_candidates, zlib_ng_candidates, lambda: cramjam_candidates("gzip")],
+    Codec.SNAPPY: [lambda: cramjam_candidates("snappy"), python_snappy_candidates],
+    Codec.LZ4: [lz4_candidates, lambda: cramjam_candidates("lz4")],
+    Codec.ZSTD: [stdlib_zstd_candidates, zstandard_candidates, lambda: cramjam_candidates("zstd")],
 }
 
 
@@ -180,15 +179,15 @@ def installed(codec: Codec) -> Iterator[Candidate]:
             continue
 
 
-def holds(candidate: Candidate) -> str:
-    """Whether it makes no more than the limit of a frame that states its size, where the codec has one."""
+def respects_limit(candidate: Candidate) -> str:
+    """Report whether decompression respects the limit, even if the frame declares a larger size."""
     if not candidate.is_bounded:
         return "-"
     packed = bytes(candidate.pack(BOMB))
     try:
         return "yes" if len(candidate.unpack(packed, LIMIT)) <= LIMIT else "no"
     except Exception:
-        return "yes"  # refused
+        return "yes"  # It rejected the input.
 
 
 def show_codecs(rounds: int) -> None:
@@ -198,19 +197,19 @@ def show_codecs(rounds: int) -> None:
     print("|---|---|---|---|---|---|---|")
     for codec in CANDIDATES:
         for candidate in installed(codec):
-            cells = [codec.name.lower(), candidate.name, holds(candidate)]
+            cells = [codec.name.lower(), candidate.name, respects_limit(candidate)]
             for size in SIZES:
-                cells += measured(candidate, lines_of_json(size), rounds)
+                cells += measure_codec(candidate, lines_of_json(size), rounds)
             print("|", " | ".join(cells), "|")
 
 
-def measured(candidate: Candidate, data: bytes, rounds: int) -> list[str]:
-    """Speed of both directions, and how much smaller the packed form is."""
+def measure_codec(candidate: Candidate, data: bytes, rounds: int) -> list[str]:
+    """Return the cells for both speeds and the compression ratio."""
     size = len(data)
     packed = bytes(candidate.pack(data))
     assert bytes(candidate.unpack(packed, size)) == data
     runs = (lambda: candidate.pack(data), lambda: candidate.unpack(packed, size))
-    speeds = ", ".join(f"{size / best(run, rounds) / 1e6:,.0f}" for run in runs)
+    speeds = ", ".join(f"{size / min_seconds(run, rounds) / 1e6:,.0f}" for run in runs)
     return [speeds, f"{size / len(packed):.2f}"]
 
 
@@ -225,8 +224,6 @@ def message_set(magic: int) -> bytes:
 
 
 class Format(NamedTuple):
-    """One form of records, and what writes and reads them; no writer: None."""
-
     name: str
     write: Callable[[], Any] | None
     read: Callable[[], Any]
@@ -240,7 +237,7 @@ def our_batches(codec: Codec) -> Format:
 
 
 def our_scans() -> Iterator[Format]:
-    """The loops that read records without decoding them."""
+    """Yield the loops that scan records without decoding them."""
     batch = build_batch(RECORDS)
     header = read_header(batch)
     data = unpack_records(batch, header)
@@ -277,14 +274,14 @@ def our_formats() -> Iterator[Format]:
     yield from our_scans()
     for magic in (0, 1):
         yield our_messages(magic)
-        for codec in OLD_CODECS[1:]:
+        for codec in LEGACY_CODECS[1:]:
             yield our_wrappers(magic, codec)
-        for codec in OLD_CODECS:
+        for codec in LEGACY_CODECS:
             yield our_conversion(magic, codec)
 
 
 def formats_of(library: str, is_transactional: Any) -> Iterator[Format]:
-    """aiokafka's readers and writers are compiled C, kafka-python's plain Python."""
+    """Yield the formats of aiokafka (compiled) or kafka-python (pure Python)."""
     with warnings.catch_warnings(action="ignore"):
         default_records = importlib.import_module(f"{library}.record.default_records")
         memory_records = importlib.import_module(f"{library}.record.memory_records")
@@ -297,10 +294,10 @@ def formats_of(library: str, is_transactional: Any) -> Iterator[Format]:
 
     def read(data: bytes) -> list[Any]:
         batches = memory_records.MemoryRecords(data)
-        found = []
+        records = []
         while (batch := batches.next_batch()) is not None:
-            found += [(each.offset, each.timestamp, each.key, each.value) for each in batch]
-        return found
+            records += [(each.offset, each.timestamp, each.key, each.value) for each in batch]
+        return records
 
     batch, messages = build_batch(RECORDS), message_set(1)
     assert len(read(batch)) == len(read(messages)) == COUNT
@@ -312,7 +309,9 @@ def show_formats(rounds: int) -> None:
     print("| format | write us/record | read us/record |")
     print("|---|---|---|")
     for name, write, read in (*our_formats(), *formats_of("aiokafka", 0), *formats_of("kafka", False)):
-        cells = ["" if run is None else f"{best(run, rounds) / COUNT * 1e6:.2f}" for run in (write, read)]
+        cells = [
+            "" if run is None else f"{min_seconds(run, rounds) / COUNT * 1e6:.2f}" for run in (write, read)
+        ]
         print("|", " | ".join([name, *cells]), "|")
 
 

@@ -1,13 +1,12 @@
-"""What replication costs: three pykbrokers beside three Apache Kafka 3.9.2, both with their znodes, on this machine.
+"""Compare replication on `pykbroker cluster 3` and on three Apache Kafka 3.9.2 brokers with ZooKeeper.
 
-    python bench/replicated.py                       `pykbroker cluster 3` beside Apache Kafka (needs Java 17 and Maven)
-    python bench/replicated.py --alone               pykbroker alone
-    python bench/replicated.py --scale 0.2 --rounds 1 --only produce     a quick look; some of: start, produce, latency
+    python bench/replicated.py                       needs Java 17 and Maven
+    python bench/replicated.py --alone               pykbroker only
+    python bench/replicated.py --scale 0.2 --rounds 1 --only produce
 
-Topics have three partitions with three replicas each, and producers ask for acks=all. CPU is that of the three brokers
-together, without the znodes; memory is that of all processes. Both clusters run all the time and are measured in turns, each
-when both are idle. For the start and the idle figures Kafka has its quick settings, for all else its whole JIT and 1 GB of
-heap for each broker.
+Topics have three partitions of three replicas, and producers use acks=all. CPU time covers the brokers, and memory also
+the metadata store. Both clusters keep running and are measured alternately. Kafka uses its fast-startup settings for
+the startup and idle rows, and otherwise the full JIT and a 1 GB heap per broker.
 """
 
 from __future__ import annotations
@@ -34,23 +33,23 @@ OURS, KAFKA = "3 pykbrokers", "3 Apache Kafkas"
 KAFKA_VERSION = "3.9.2"
 PARTITIONS = REPLICAS = 3
 IDLE_S = 5.0
-SETTLES_S = 2.0  # what a start leaves to be done
+SETTLE_S = 2.0  # For work that continues after startup.
 SIZES = (("100 B", 200_000, 100), ("1 KiB", 200_000, 1024))
 LATENCY = "one message"
-# Deleted topics leave their memory to the next ones, as ours do: on some virtual machines memory that was never used costs
-# more than what is written into it.
+# Free deleted topics' pages as promptly as pykbroker does: on some virtual machines, touching fresh memory costs more
+# than the write itself.
 SETTINGS = {"log.segment.delete.delay.ms": "1000"}
 KINDS = ("start", "produce", "latency")
 ROWS = [
-    Row("start", "ms", "start until all know each other: ms", False),
-    Row("start", "mb", "idle memory, with the znodes: MB", False),
-    Row("start", "cpu_percent", "idle CPU, with the znodes: % of a core", False, 1),
+    Row("start", "ms", "start until all brokers are registered: ms", False),
+    Row("start", "mb", "idle memory, with the metadata store: MB", False),
+    Row("start", "cpu_percent", "idle CPU, with the metadata store: % of a core", False, 1),
     *(
         row
         for size, _, _ in SIZES
         for row in (
             Row(size, "rate", f"produce {size}, acks=all: messages/s", True),
-            Row(size, "cpu_us", f"produce {size}: CPU us a message, all brokers", False, 2),
+            Row(size, "cpu_us", f"produce {size}: CPU us per message, all brokers", False, 2),
         )
     ),
     Row(LATENCY, "p50", "one message acks=all: p50 ms", False, 2),
@@ -73,18 +72,18 @@ class ClusterCommand(PykbrokerProcess):
         return [self.python, "-m", "pykbroker", "cluster", str(self._brokers), *where]
 
 
-Running = ClusterCommand | Cluster
+AnyCluster = ClusterCommand | Cluster
 
 
-def make(name: str, folder: Path, fast: bool) -> Running:
-    """A fresh cluster; fast: the JVM may compile as it likes."""
+def make(name: str, folder: Path, fast: bool) -> AnyCluster:
+    """Create a cluster without starting it. `fast` enables the JVM's full JIT."""
     if name == OURS:
         return ClusterCommand(folder)
     return KafkaCluster(folder, KAFKA_VERSION, count=REPLICAS, settings=SETTINGS, tuned_for_speed=fast)
 
 
-def processes(cluster: Running) -> tuple[tuple[int, ...], int]:
-    """The brokers, and whoever keeps their znodes."""
+def processes(cluster: AnyCluster) -> tuple[tuple[int, ...], int]:
+    """Return the PIDs of the brokers and of the metadata store."""
     if isinstance(cluster, ClusterCommand):
         return tuple(children(cluster.pid)), cluster.pid
     assert cluster.zookeeper is not None
@@ -92,44 +91,45 @@ def processes(cluster: Running) -> tuple[tuple[int, ...], int]:
 
 
 def start(name: str, folder: Path) -> Figures:
-    """One start of a fresh cluster, and what it takes while nobody asks it for anything."""
+    """Measure a fresh cluster's startup time, and its memory and CPU use when idle."""
     cluster = make(name, folder, fast=False)
     begin = time.perf_counter()
     try:
         cluster.start()
-        took_s = time.perf_counter() - begin
-        time.sleep(SETTLES_S)
-        brokers, znodes = processes(cluster)
-        pids = {*brokers, znodes} if isinstance(cluster, Cluster) else {znodes}  # else they are its children
+        elapsed_s = time.perf_counter() - begin
+        time.sleep(SETTLE_S)
+        brokers, store = processes(cluster)
+        # `pykbroker cluster` is the parent of its brokers, so they are already included.
+        pids = {*brokers, store} if isinstance(cluster, Cluster) else {store}
         before_s = cpu_s(*pids) or 0.0
         time.sleep(IDLE_S)
         used_s = (cpu_s(*pids) or 0.0) - before_s
-        return {"ms": took_s * 1e3, "mb": resident_mb(*pids), "cpu_percent": used_s / IDLE_S * 100}
+        return {"ms": elapsed_s * 1e3, "mb": resident_mb(*pids), "cpu_percent": used_s / IDLE_S * 100}
     finally:
         cluster.close()
 
 
-def into_fresh_topic(target: Target, count: int, size: int) -> Figures:
+def produce_to_fresh_topic(target: Target, count: int, size: int) -> Figures:
     with fresh_topic(target, PARTITIONS, REPLICAS) as topic:
         return produce(target, topic, count, size, PARTITIONS)
 
 
 def measures(kinds: set[str], scale: float) -> dict[str, Callable[[Target], Figures]]:
-    made: dict[str, Callable[[Target], Figures]] = {}
+    selected: dict[str, Callable[[Target], Figures]] = {}
     if "produce" in kinds:
         for name, count, size in SIZES:
-            made[name] = partial(into_fresh_topic, count=max(1000, int(count * scale)), size=size)
+            selected[name] = partial(produce_to_fresh_topic, count=max(1000, int(count * scale)), size=size)
     if "latency" in kinds:
         count = max(100, int(1000 * scale))
-        made[LATENCY] = partial(one_message, count=count, partitions=PARTITIONS, replicas=REPLICAS)
-    return made
+        selected[LATENCY] = partial(one_message, count=count, partitions=PARTITIONS, replicas=REPLICAS)
+    return selected
 
 
 def measure(
     names: list[str], folder: Path, results: Results, kinds: set[str], arguments: argparse.Namespace
 ) -> None:
-    """Rounds over measures over clusters; the first round warms up."""
-    clusters: list[Running] = []
+    """Run all measurements on all clusters. The first round is a warm-up."""
+    clusters: list[AnyCluster] = []
     targets = []
     try:
         for name in names:
@@ -137,12 +137,14 @@ def measure(
             clusters.append(cluster)
             cluster.start()
             targets.append(Target(name, cluster.bootstrap, None, processes(cluster)[0]))
-        for turn in range(arguments.rounds + 1):
-            for name, work in measures(kinds, arguments.scale if turn else arguments.scale / 2).items():
+        for round_number in range(arguments.rounds + 1):
+            for name, work in measures(
+                kinds, arguments.scale if round_number else arguments.scale / 2
+            ).items():
                 for target in targets:
                     wait_until_idle(*(pid for each in targets for pid in each.pids))
                     figures = work(target)
-                    if turn:
+                    if round_number:
                         results.add(name, target.name, figures)
     finally:
         for cluster in clusters:
@@ -154,9 +156,9 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--scale", type=float, default=1.0, help="of the number of messages")
-    parser.add_argument("--alone", action="store_true", help="without Apache Kafka")
-    parser.add_argument("--only", default=",".join(KINDS), help=f"some of {','.join(KINDS)}")
+    parser.add_argument("--scale", type=float, default=1.0, help="scale the message counts by this")
+    parser.add_argument("--alone", action="store_true", help="skip Apache Kafka")
+    parser.add_argument("--only", default=",".join(KINDS), help=f"any of {','.join(KINDS)}")
     arguments = parser.parse_args()
     kinds = set(arguments.only.split(","))
     names = [OURS] if arguments.alone else [OURS, KAFKA]
@@ -164,12 +166,12 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="replicated-") as text:
         folder = Path(text)
         if "start" in kinds:
-            for turn in range(arguments.rounds):
+            for round_number in range(arguments.rounds):
                 for name in names:
-                    results.add("start", name, start(name, folder / f"{name} {turn}"))
+                    results.add("start", name, start(name, folder / f"{name} {round_number}"))
         if kinds - {"start"}:
             measure(names, folder, results, kinds, arguments)
-    print(f"Load of the machine: {os.getloadavg()[0]:.1f}\n")
+    print(f"Load average: {os.getloadavg()[0]:.1f}\n")
     print(render(results, ROWS))
     return 0
 

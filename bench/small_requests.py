@@ -1,8 +1,4 @@
-"""Small requests over raw sockets: what the broker's own request path costs, without a client library.
-
-One-record Produce (v7, acks=all) and Metadata (v4, one topic), each with 64 requests in flight on one connection and
-with one in flight on each of 50 connections; and connect, ApiVersions, close.
-"""
+"""Measure the broker's request path with small requests over raw sockets, without a client library."""
 
 from __future__ import annotations
 
@@ -24,32 +20,32 @@ CONNECTIONS, IN_FLIGHT = 50, 64
 
 
 def pipelined(target: Target, frame: bytes, count: int, window: int = IN_FLIGHT) -> Figures:
-    """Requests a second on one connection with up to `window` unanswered. Answers must come in order."""
+    """Send requests on one connection with up to `window` in flight, and check the order of the responses."""
     with closing(rawwire.connect(target.bootstrap, 30)) as sock:
         meter, begin = CpuMeter(*target.pids), time.perf_counter()
-        sent = answered = 0
+        sent = received = 0
         pending = bytearray()
-        while answered < count:
-            if sent < count and sent - answered <= window // 2:
-                more = min(window - (sent - answered), count - sent)
+        while received < count:
+            if sent < count and sent - received <= window // 2:
+                more = min(window - (sent - received), count - sent)
                 sock.sendall(b"".join(rawwire.with_correlation_id(frame, sent + i) for i in range(more)))
                 sent += more
             data = sock.recv(1 << 18)
             if not data:
                 raise ConnectionError("the broker closed the connection")
             pending += data
-            answered += _take_answers(pending, answered)
+            received += _take_responses(pending, received)
         return {"rate": count / (time.perf_counter() - begin), "cpu_us": meter.us_per(count)}
 
 
-def _take_answers(pending: bytearray, expected_id: int) -> int:
-    """Remove whole answers from the front; how many there were."""
+def _take_responses(pending: bytearray, expected_id: int) -> int:
+    """Remove the complete responses from `pending`, and return their number."""
     at = taken = 0
     while len(pending) - at >= 8:
         size, correlation_id = struct.unpack_from(">ii", pending, at)
         if len(pending) - at - 4 < size:
             break
-        assert correlation_id == expected_id + taken, "correlation ids out of order"
+        assert correlation_id == expected_id + taken, "correlation IDs are out of order"
         taken += 1
         at += 4 + size
     del pending[:at]
@@ -57,7 +53,7 @@ def _take_answers(pending: bytearray, expected_id: int) -> int:
 
 
 def many_connections(target: Target, frame: bytes, count: int, connections: int = CONNECTIONS) -> Figures:
-    """Requests a second over many connections, one in flight on each."""
+    """Send requests on many connections, with one in flight on each."""
     with selectors.DefaultSelector() as selector:
         socks: list[socket.socket] = []
         try:
@@ -69,19 +65,19 @@ def many_connections(target: Target, frame: bytes, count: int, connections: int 
             meter, begin = CpuMeter(*target.pids), time.perf_counter()
             for sock in socks:
                 sock.send(frame)
-            answered = 0
-            while answered < count:
-                answered += _serve_ready(selector, frame)
+            received = 0
+            while received < count:
+                received += _read_and_resend(selector, frame)
             return {"rate": count / (time.perf_counter() - begin), "cpu_us": meter.us_per(count)}
         finally:
             for sock in socks:
                 sock.close()
 
 
-def _serve_ready(selector: selectors.BaseSelector, frame: bytes) -> int:
-    answered = 0
+def _read_and_resend(selector: selectors.BaseSelector, frame: bytes) -> int:
+    received = 0
     ready = selector.select(30)
-    assert ready, "no answer in 30 s"
+    assert ready, "no response within 30 s"
     for key, _ in ready:
         pending: bytearray = key.data
         sock: socket.socket = key.fileobj  # type: ignore[assignment]
@@ -91,13 +87,13 @@ def _serve_ready(selector: selectors.BaseSelector, frame: bytes) -> int:
         pending += data
         if len(pending) >= 4 and len(pending) - 4 >= struct.unpack_from(">i", pending)[0]:
             pending.clear()
-            answered += 1
+            received += 1
             sock.send(frame)
-    return answered
+    return received
 
 
 def connects(target: Target, count: int) -> Figures:
-    """Connect, ApiVersions, close: times a second."""
+    """Repeatedly connect, send ApiVersions and close."""
     meter, begin = CpuMeter(*target.pids), time.perf_counter()
     for _ in range(count):
         rawwire.api_versions(target.bootstrap, 30)
@@ -114,20 +110,20 @@ def _check_produce(target: Target, frame: bytes) -> None:
             if error != ErrorCode.NOT_LEADER_OR_FOLLOWER or time.monotonic() > deadline:
                 break
             time.sleep(0.05)
-    assert error == 0, f"Produce answers error {error}"
+    assert error == 0, f"Produce failed with error {error}"
 
 
-def produce_one(target: Target, count: int, how: Callable[[Target, bytes, int], Figures]) -> Figures:
+def produce_one(target: Target, count: int, run: Callable[[Target, bytes, int], Figures]) -> Figures:
     batch = rawwire.record_batch(b"x" * 100, int(time.time() * 1000))
     with fresh_topic(target) as topic:
         frame = rawwire.produce_request(0, topic, batch)
         _check_produce(target, frame)
-        how(target, frame, count // 10)
-        return how(target, frame, count)
+        run(target, frame, count // 10)
+        return run(target, frame, count)
 
 
-def metadata(target: Target, count: int, how: Callable[[Target, bytes, int], Figures]) -> Figures:
+def metadata(target: Target, count: int, run: Callable[[Target, bytes, int], Figures]) -> Figures:
     with fresh_topic(target) as topic:
         frame = rawwire.metadata_request(0, topic)
-        how(target, frame, count // 10)
-        return how(target, frame, count)
+        run(target, frame, count // 10)
+        return run(target, frame, count)

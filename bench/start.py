@@ -1,11 +1,8 @@
-"""From the start of a broker's process to its first answer; and where pykbroker's start goes.
+"""Compare pykbroker's startup CPU time with `import trio`, and list its import times.
 
     python bench/start.py [--pairs 20] [--top 25]
 
-prints its processor time beside that of an interpreter that imports Trio alone, and the modules by their own import time.
-
-The measure polls with connections from the moment that the process is started, so the answer is the first that any
-client could have had. Memory is VmRSS one second later, before any other client.
+Startup ends with the first ApiVersions response, for which the script polls from process start.
 """
 
 from __future__ import annotations
@@ -34,7 +31,7 @@ IDLE_S = 1.0
 
 
 def measure(name: str) -> dict[str, float | None]:
-    """One start of a fresh broker: ms and CPU ms to the first ApiVersions answer, idle MB, ms from SIGTERM to exit."""
+    """Measure a fresh broker's startup time, idle memory and shutdown time."""
     with _started(name) as (process, ms, cpu_ms):
         time.sleep(IDLE_S)
         idle_mb = resident_mb(process.pid)
@@ -47,7 +44,7 @@ def measure(name: str) -> dict[str, float | None]:
 
 @contextmanager
 def _started(name: str) -> Iterator[tuple[subprocess.Popen[bytes], float, float]]:
-    """A fresh broker, with the ms and the CPU ms that it took to its first answer."""
+    """Start a fresh broker, and yield it with the wall and CPU ms until its first response."""
     broker = peers.make(name, fast=False)
     broker.bootstrap = f"127.0.0.1:{free_port()}"
     command = broker.command()
@@ -63,7 +60,7 @@ def _started(name: str) -> Iterator[tuple[subprocess.Popen[bytes], float, float]
                 env=environment(),
             )
         try:
-            ms = _first_answer_ms(broker.bootstrap, process, begin)
+            ms = _first_response_ms(broker.bootstrap, process, begin)
             yield process, ms, (cpu_s(process.pid) or 0.0) * 1e3
         finally:
             process.kill()
@@ -72,7 +69,7 @@ def _started(name: str) -> Iterator[tuple[subprocess.Popen[bytes], float, float]
         broker.close()
 
 
-def _first_answer_ms(bootstrap: str, process: subprocess.Popen[bytes], begin: float) -> float:
+def _first_response_ms(bootstrap: str, process: subprocess.Popen[bytes], begin: float) -> float:
     while True:
         try:
             rawwire.api_versions(bootstrap, 1.0)
@@ -83,8 +80,7 @@ def _first_answer_ms(bootstrap: str, process: subprocess.Popen[bytes], begin: fl
             time.sleep(0.0005)
 
 
-def beside_trio(pairs: int) -> str:
-    """CPU of pykbroker until its first answer, and of an interpreter that only imports Trio, in turns."""
+def compare_with_trio(pairs: int) -> str:
     ours, theirs = [], []
     for _ in range(pairs):
         with _started("pykbroker") as (_, _, cpu_ms):
@@ -94,7 +90,7 @@ def beside_trio(pairs: int) -> str:
         theirs.append(float(done.stdout) * 1e3)
     ratio = median(mine / other for mine, other in zip(ours, theirs, strict=True))
     return (
-        f"CPU to the first answer: {median(ours):.0f} ms; python -c 'import trio': {median(theirs):.0f} ms; "
+        f"CPU to the first response: {median(ours):.0f} ms; python -c 'import trio': {median(theirs):.0f} ms; "
         f"ratio {ratio:.2f}, medians of {pairs} pairs"
     )
 
@@ -103,7 +99,7 @@ _IMPORT = re.compile(r"import time:\s+(\d+) \|\s+(\d+) \| ( *)(\S+)")
 
 
 def import_times() -> list[tuple[int, int, str]]:
-    """(own us, us with what it imports, module) of everything imported until pykbroker is ready."""
+    """Return (self us, cumulative us, module) for each import until the broker is ready."""
     with tempfile.TemporaryDirectory() as folder:
         errors = Path(folder) / "importtime"
         read_fd, write_fd = os.pipe()
@@ -131,21 +127,21 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--top", type=int, default=25, help="how many modules to print")
-    parser.add_argument("--pairs", type=int, default=20, help="how many starts to measure")
+    parser.add_argument("--top", type=int, default=25, help="number of modules to print")
+    parser.add_argument("--pairs", type=int, default=20, help="number of starts to measure")
     arguments = parser.parse_args()
-    import_times()  # compiles what is new
-    print(python_build.told())
-    print(beside_trio(arguments.pairs))
+    import_times()  # Compile changed modules first.
+    print(python_build.describe())
+    print(compare_with_trio(arguments.pairs))
     rows = import_times()
     print(f"{len(rows)} modules, {sum(row[0] for row in rows) / 1e3:.0f} ms of imports")
     packages: dict[str, int] = {}
     for own, _, name in rows:
         packages[name.partition(".")[0]] = packages.get(name.partition(".")[0], 0) + own
-    print("\nby package, own ms")
+    print("\nby package: self ms")
     for name, own in sorted(packages.items(), key=lambda item: -item[1])[: arguments.top]:
         print(f"{own / 1e3:8.1f}  {name}")
-    print("\nby module, own ms, ms with what it imports")
+    print("\nby module: self ms, cumulative ms")
     for own, total, name in sorted(rows, reverse=True)[: arguments.top]:
         print(f"{own / 1e3:8.1f} {total / 1e3:8.1f}  {name}")
     return 0

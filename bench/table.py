@@ -1,10 +1,6 @@
-"""Collects figures by round and prints them as a table: medians, and ratios of ours to each peer.
+"""Collect figures by round, and print their medians and ratios as a Markdown table.
 
-A ratio is the median of the rounds' ratios, each of two figures taken minutes apart at most: so a machine that
-slows down for a while bends both. Markdown, so that it can stand in a note as it is printed.
-
-Two rounds that agree are worth more than twelve that do not, so a cell tells how many there were and what they span, and
-`holds` tells whether more of them could still move the median.
+A ratio is the median of the per-round ratios, so a temporary slowdown of the machine affects both sides.
 """
 
 from __future__ import annotations
@@ -13,13 +9,13 @@ from dataclasses import dataclass, field
 from math import comb
 from statistics import median
 
-SPAN = 0.1  # of a median, within which it has to be known
-DOUBT = 0.1  # how often the true median may lie outside of that
+MAX_SPREAD = 0.1  # The maximum relative width of the median's confidence interval.
+ALPHA = 0.1  # The probability that the true median is outside that interval.
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line of the table: `key` of the figures that a measure gives, and how to read it."""
+    """A table row that shows the figure `key` of a measurement."""
 
     measure: str
     key: str
@@ -30,7 +26,7 @@ class Row:
 
 @dataclass
 class Results:
-    """figures[measure, key][broker] is one number a round, None where a round gave none."""
+    """`figures[measure, key][broker]` has one number or None per round."""
 
     brokers: list[str]
     figures: dict[tuple[str, str], dict[str, list[float | None]]] = field(default_factory=dict)
@@ -45,30 +41,31 @@ class Results:
         return [value for value in found if value is not None]
 
     def ratios(self, row: Row, peer: str) -> list[float]:
-        """Of the first broker to that one, in each round."""
+        """Return the ratio of the first broker to `peer` in each round."""
         pairs = zip(self.values(row, self.brokers[0]), self.values(row, peer), strict=False)
         return [mine / theirs for mine, theirs in pairs if theirs]
 
     def is_settled(self, row: Row) -> bool:
-        """Whether the ratios of this row hold; without peers, its figures."""
+        """Return whether the row's ratios are stable, or its figures if there are no peers."""
         ours, *peers = self.brokers
-        return all(map(holds, [self.ratios(row, peer) for peer in peers] or [self.values(row, ours)]))
+        return all(
+            map(is_median_stable, [self.ratios(row, peer) for peer in peers] or [self.values(row, ours)])
+        )
 
 
-def holds(values: list[float]) -> bool:
-    """Whether the median of these rounds is known within SPAN.
+def is_median_stable(values: list[float]) -> bool:
+    """Return whether the median's confidence interval is within MAX_SPREAD.
 
-    Each round lies below the true median as often as above it. So that is seldom below the second lowest of eight rounds, or
-    the third lowest of eleven, and the rounds beyond those do not count.
+    Each round is equally likely to fall on either side of the true median. So the interval can exclude one outlier at
+    each end of eight rounds, and two of eleven.
     """
-    ordered, count, beyond = sorted(values), len(values), 0
-    while 2 * sum(comb(count, below) for below in range(beyond + 2)) <= DOUBT * 2**count:
-        beyond += 1
-    return not ordered or ordered[-1 - beyond] - ordered[beyond] <= SPAN * median(ordered)
+    ordered, count, outliers = sorted(values), len(values), 0
+    while 2 * sum(comb(count, below) for below in range(outliers + 2)) <= ALPHA * 2**count:
+        outliers += 1
+    return not ordered or ordered[-1 - outliers] - ordered[outliers] <= MAX_SPREAD * median(ordered)
 
 
 def render(results: Results, rows: list[Row]) -> str:
-    """The table, then what went wrong."""
     ours, *others = results.brokers
     peers = [name for name in others if any(results.values(row, name) for row in rows)]
     lines = [_line(["measure", *results.brokers, *(f"{ours} : {peer}" for peer in peers), "rounds"])]
@@ -88,7 +85,6 @@ def render(results: Results, rows: list[Row]) -> str:
 
 
 def _cell(values: list[float], digits: int) -> str:
-    """The median, and the span of the rounds when there are several."""
     if not values:
         return "-"
     text = f"{median(values):,.{digits}f}"

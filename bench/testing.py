@@ -1,10 +1,9 @@
-"""What a broker in a test costs: pykbroker.testing, with confluent-kafka as the client.
+"""Measure the cost of `pykbroker.testing` in a test, with confluent-kafka as the client.
 
     python bench/testing.py [--rounds 50] [--starts 1000]
 
-Prints the least, the median and the 95th percentile in milliseconds, and the load of the machine, which bends them. `CPU` is
-the median of this process's processor time, with the client's: the figure least bent by others. librdkafka itself waits for
-100 ms and more until the first poll of a new group: 50 for each connection after its first.
+Times are in ms. `CPU` is this process's median CPU time, including the client. In a new group's first poll, librdkafka
+itself waits at least 100 ms: 50 ms for each connection after its first.
 """
 
 from __future__ import annotations
@@ -27,14 +26,12 @@ from procfs import resident_mb
 from pykbroker.testing import Broker
 from pykbroker.testing.control import Control
 
-PATIENCE_S = 30
+TIMEOUT_S = 30
 WORKERS = 8
-READY = "from pykbroker.testing import Broker; broker = Broker(); print('ready', flush=True); input(); broker.stop()"
+WORKER_SCRIPT = "from pykbroker.testing import Broker; broker = Broker(); print('ready', flush=True); input(); broker.stop()"
 
 
 class Stopwatch:
-    """Figures by name, in the order of their first appearance."""
-
     def __init__(self) -> None:
         self.figures: dict[str, list[tuple[float, float]]] = {}
 
@@ -45,7 +42,7 @@ class Stopwatch:
         self.figures.setdefault(name, []).append(figure)
 
     def print(self) -> None:
-        print(f"| {'measure':44} | least | median | p95 | CPU |\n|---|---|---|---|---|")
+        print(f"| {'measure':44} | min | median | p95 | CPU |\n|---|---|---|---|---|")
         for name, figures in self.figures.items():
             wall = [each for each, _ in figures]
             last = quantiles(wall, n=20)[-1] if len(wall) > 1 else wall[0]
@@ -54,10 +51,9 @@ class Stopwatch:
 
 
 def produce(bootstrap_servers: str, **settings: object) -> None:
-    """One record, acknowledged."""
     producer = Producer({"bootstrap.servers": bootstrap_servers, "linger.ms": 0, **settings})
     producer.produce("t", b"x")
-    assert producer.flush(PATIENCE_S) == 0
+    assert producer.flush(TIMEOUT_S) == 0
 
 
 def first_record() -> None:
@@ -65,25 +61,24 @@ def first_record() -> None:
         produce(broker.bootstrap_servers)
 
 
-def first_record_of_a_further_broker(control: Control) -> None:
-    """As a test in another language has it."""
-    connection = HTTPConnection("127.0.0.1", control.port, timeout=PATIENCE_S)
+def first_record_via_control_port(control: Control) -> None:
+    """Create and delete a broker over HTTP, as a test in another language would."""
+    connection = HTTPConnection("127.0.0.1", control.port, timeout=TIMEOUT_S)
     connection.request("POST", "/brokers", "{}", {"Content-Type": "application/json"})
-    told = json.loads(connection.getresponse().read())
-    produce(told["bootstrap_servers"])
-    connection.request("DELETE", f"/brokers/{told['name']}")
+    created = json.loads(connection.getresponse().read())
+    produce(created["bootstrap_servers"])
+    connection.request("DELETE", f"/brokers/{created['name']}")
     assert connection.getresponse().read()
     connection.close()
 
 
-def seven_days(broker: Broker) -> None:
-    """A test of retention."""
+def retention_test(broker: Broker) -> None:
     broker.produce("old", b"x")
     broker.clock.advance(days=7, hours=1)
     assert broker.records("old") == []
 
 
-def consumer_of(broker: Broker) -> Consumer:
+def new_consumer(broker: Broker) -> Consumer:
     settings = {
         "bootstrap.servers": broker.bootstrap_servers,
         "group.id": "g",
@@ -96,18 +91,18 @@ def consumer_of(broker: Broker) -> Consumer:
 
 def one_test(watch: Stopwatch, broker: Broker) -> None:
     broker.produce("t", b"x")
-    consumer = consumer_of(broker)
-    watch.time("first poll of a new group", lambda: consumer.poll(PATIENCE_S))
+    consumer = new_consumer(broker)
+    watch.time("first poll of a new group", lambda: consumer.poll(TIMEOUT_S))
     watch.time("close of a consumer", consumer.close)
-    watch.time("a test of 7 days' retention", lambda: seven_days(broker))
+    watch.time("a test of 7 days' retention", lambda: retention_test(broker))
     watch.time("clean between two tests", broker.clear)
 
 
-def workers() -> None:
-    """As many interpreters, each with a broker that is ready."""
+def start_workers() -> None:
+    """Start WORKERS interpreters, and wait until each has a ready broker."""
     started = [
         subprocess.Popen(
-            [sys.executable, "-c", READY], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            [sys.executable, "-c", WORKER_SCRIPT], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
         for _ in range(WORKERS)
     ]
@@ -115,10 +110,10 @@ def workers() -> None:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
     for process in started:
-        process.communicate("\n", PATIENCE_S)
+        process.communicate("\n", TIMEOUT_S)
 
 
-def held() -> str:
+def resource_usage() -> str:
     gc.collect()
     files = len(os.listdir("/proc/self/fd"))
     return f"{threading.active_count()} threads, {files} descriptors, {resident_mb(os.getpid()):.1f} MB"
@@ -132,22 +127,24 @@ def main() -> None:
     parser.add_argument("--starts", type=int, default=1000)
     options = parser.parse_args()
     watch = Stopwatch()
-    first_record()  # imports on first use are not what is measured
+    first_record()  # Warm up.
     for _ in range(options.rounds):
         watch.time("start to first acknowledged record, and stop", first_record)
         watch.time("the same with librdkafka's mock", lambda: produce("", **{"test.mock.num.brokers": 1}))
     with Broker() as broker, Control(broker) as control:
-        first_record_of_a_further_broker(control)
+        first_record_via_control_port(control)
         for _ in range(options.rounds):
             one_test(watch, broker)
-            watch.time("the first by the control port", lambda: first_record_of_a_further_broker(control))
-    watch.time(f"{WORKERS} interpreters, each with a broker", workers)
+            watch.time(
+                "first record through the control port", lambda: first_record_via_control_port(control)
+            )
+    watch.time(f"{WORKERS} interpreters, each with a broker", start_workers)
     watch.print()
     print(f"load average {os.getloadavg()[0]:.0f} on {os.cpu_count()} cores")
     for count in (100, options.starts - 100):
         for _ in range(count):
             Broker().stop()
-        print(f"after {count} starts: {held()}", flush=True)
+        print(f"after {count} starts: {resource_usage()}", flush=True)
 
 
 if __name__ == "__main__":

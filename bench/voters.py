@@ -1,11 +1,10 @@
-"""Three nodes that keep their metadata together (process.roles=broker,controller), beside a broker that keeps it alone.
+"""Compare a three-node metadata quorum (process.roles=broker,controller) with a standalone broker.
 
     python bench/voters.py [--rounds 3] [--scale 1.0] [--only write]
-    python bench/voters.py --beside FOLDER             another checkout of this project takes turns with this one
+    python bench/voters.py --beside FOLDER             compare with another checkout
 
-Writes go to a server by ZooKeeper's protocol, as in znodes.py: to the leader of the three, to a follower, and to the broker
-alone. Partitions are those of one topic with three replicas, made by one request: until the answer, and until the nodes
-have come to rest.
+Writes use ZooKeeper's protocol and go to the leader, a follower and the standalone broker. The partitions are created
+by one request, with three replicas each; CPU time is measured until the response and until the nodes are idle.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from pykbroker_conformance.harness.process import SOURCE, PykbrokerProcess, free
 
 NODES = 3
 PARTITIONS = 5_000
-PATIENCE_S = 300
+TIMEOUT_S = 300
 SETTINGS = {
     "process.roles": "broker,controller",
     "controller.listener.names": "CONTROLLER",
@@ -37,11 +36,11 @@ SETTINGS = {
 }
 WRITES = {"one at a time": (1, 1_000), f"{IN_FLIGHT} in flight": (IN_FLIGHT, 20_000)}
 CREATION = f"{PARTITIONS:,} partitions"
-PLACES = "leader", "follower", "alone"
+ROLES = "leader", "follower", "alone"
 
 
 class Node(PykbrokerProcess):
-    """source: the checkout that runs. metadata: HOST:PORT where it speaks ZooKeeper's protocol."""
+    """A broker process run from the checkout `source`. `metadata` is its ZooKeeper address."""
 
     start_timeout_s = 60.0
 
@@ -57,18 +56,17 @@ class Node(PykbrokerProcess):
         return [*super().command(), "--zookeeper-listen", self.metadata]
 
     @property
-    def leads(self) -> bool:
-        """The others, in what they write."""
+    def is_leader(self) -> bool:
         with rawwire.connect(self.metadata) as sock:
             sock.sendall(b"srvr")
-            told = b""
+            output = b""
             while piece := sock.recv(4096):
-                told += piece
-        return b"Mode: leader" in told
+                output += piece
+        return b"Mode: leader" in output
 
 
 class Checkout:
-    """Three nodes of it, and one alone."""
+    """Three quorum nodes and a standalone broker, run from one checkout."""
 
     def __init__(self, source: Path, stack: ExitStack) -> None:
         ports = [free_port() for _ in range(NODES)]
@@ -87,46 +85,47 @@ class Checkout:
             for number, port in enumerate(ports, 1)
         ]
         self.alone = Node(source, {}, free_port())
-        everyone = [*self.nodes, self.alone]
-        for node in everyone:
+        all_nodes = [*self.nodes, self.alone]
+        for node in all_nodes:
             stack.callback(node.close)
-        # None of the three is ready before all are there, and a process ends with its thread.
-        with running(source):
-            threads = stack.enter_context(ThreadPoolExecutor(len(everyone)))
-            list(threads.map(lambda node: node.start(), everyone))
+        # Start them concurrently, as each waits for the quorum. Keep the threads, as a process dies with its parent
+        # thread.
+        with using_checkout(source):
+            threads = stack.enter_context(ThreadPoolExecutor(len(all_nodes)))
+            list(threads.map(lambda node: node.start(), all_nodes))
         self.pids = [node.pid for node in self.nodes]
-        leader = next(node for node in self.nodes if node.leads)
+        leader = next(node for node in self.nodes if node.is_leader)
         follower = next(node for node in self.nodes if node is not leader)
-        self.places = dict(zip(PLACES, (leader, follower, self.alone), strict=True))
+        self.by_role = dict(zip(ROLES, (leader, follower, self.alone), strict=True))
         for node in (leader, self.alone):
             make_znode(node.metadata)
 
-    def write(self, place: str, in_flight: int, count: int) -> float:
-        """Milliseconds for one write."""
-        with sessions(self.places[place].metadata, 1) as socks:
+    def write(self, role: str, in_flight: int, count: int) -> float:
+        """Return the milliseconds per write."""
+        with sessions(self.by_role[role].metadata, 1) as socks:
             drive(socks, SET, in_flight, max(count // 10, in_flight))
             begin = time.perf_counter()
             drive(socks, SET, in_flight, count)
             return (time.perf_counter() - begin) * 1e3 / count
 
     def create(self) -> dict[str, float | None]:
-        """A topic, which is deleted afterwards."""
+        """Measure the creation of a topic, then delete it."""
         servers = ",".join(node.bootstrap for node in self.nodes)
-        admin = AdminClient({"bootstrap.servers": servers, "socket.timeout.ms": PATIENCE_S * 1000})
+        admin = AdminClient({"bootstrap.servers": servers, "socket.timeout.ms": TIMEOUT_S * 1000})
         topic = f"wide-{time.monotonic_ns()}"
         wait_until_idle(*self.pids)
         before_s, begin = cpu_s(*self.pids) or 0.0, time.perf_counter()
-        admin.create_topics([NewTopic(topic, PARTITIONS, NODES)], request_timeout=PATIENCE_S)[topic].result()
-        took_s, answered_s = time.perf_counter() - begin, cpu_s(*self.pids) or 0.0
+        admin.create_topics([NewTopic(topic, PARTITIONS, NODES)], request_timeout=TIMEOUT_S)[topic].result()
+        elapsed_s, responded_s = time.perf_counter() - begin, cpu_s(*self.pids) or 0.0
         wait_until_idle(*self.pids)
-        rested_s = cpu_s(*self.pids) or 0.0
-        admin.delete_topics([topic], request_timeout=PATIENCE_S)[topic].result()
-        return {"s": took_s, "answered": answered_s - before_s, "rested": rested_s - before_s}
+        idle_s = cpu_s(*self.pids) or 0.0
+        admin.delete_topics([topic], request_timeout=TIMEOUT_S)[topic].result()
+        return {"s": elapsed_s, "responded": responded_s - before_s, "idle": idle_s - before_s}
 
 
 @contextmanager
-def running(source: Path) -> Iterator[None]:
-    """Processes that start meanwhile are of that checkout."""
+def using_checkout(source: Path) -> Iterator[None]:
+    """Make the processes started in this block use the checkout `source`."""
     os.environ[SOURCE] = str(source)
     try:
         yield
@@ -135,13 +134,15 @@ def running(source: Path) -> Iterator[None]:
 
 
 def rows() -> list[Row]:
-    found = [Row(name, place, f"write, {name}, {place}: ms", False, 3) for name in WRITES for place in PLACES]
-    found += [Row(name, "ratio", f"write, {name}: leader : alone", False, 2) for name in WRITES]
+    write_rows = [
+        Row(name, role, f"write, {name}, {role}: ms", False, 3) for name in WRITES for role in ROLES
+    ]
+    write_rows += [Row(name, "ratio", f"write, {name}: leader : alone", False, 2) for name in WRITES]
     return [
-        *found,
+        *write_rows,
         Row(CREATION, "s", f"{CREATION}: s", False, 1),
-        Row(CREATION, "answered", f"{CREATION}: processor time until the answer, s", False, 1),
-        Row(CREATION, "rested", f"{CREATION}: processor time in all, s", False, 1),
+        Row(CREATION, "responded", f"{CREATION}: CPU s until the response", False, 1),
+        Row(CREATION, "idle", f"{CREATION}: CPU s until idle", False, 1),
     ]
 
 
@@ -150,29 +151,29 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--scale", type=float, default=1.0, help="of the number of writes")
-    parser.add_argument("--only", default="", help="measures whose name holds this: write, partitions")
-    parser.add_argument("--beside", type=Path, help="the folder of another checkout")
+    parser.add_argument("--scale", type=float, default=1.0, help="scale the write counts by this")
+    parser.add_argument("--only", default="", help="run only write or partitions")
+    parser.add_argument("--beside", type=Path, help="compare with the checkout in this directory")
     arguments = parser.parse_args()
     here = Path(__file__).parent.parent
     sources = {"this": here} | ({"other": arguments.beside.absolute()} if arguments.beside else {})
     results = Results(list(sources))
     with ExitStack() as stack:
         checkouts = {name: Checkout(source, stack) for name, source in sources.items()}
-        for turn in range(arguments.rounds + 1):  # the first warms up
+        for round_number in range(arguments.rounds + 1):  # Round 0 is a warm-up.
             for name, (in_flight, count) in WRITES.items() if arguments.only in "write" else ():
-                for whose, checkout in checkouts.items():
+                for label, checkout in checkouts.items():
                     wait_until_idle(*checkout.pids)
                     count = int(count * arguments.scale)
-                    figures = {place: checkout.write(place, in_flight, count) for place in PLACES}
-                    if turn:
+                    figures = {role: checkout.write(role, in_flight, count) for role in ROLES}
+                    if round_number:
                         ratio = figures["leader"] / figures["alone"]
-                        results.add(name, whose, {**figures, "ratio": ratio})
-            for whose, checkout in checkouts.items() if arguments.only in "partitions" else ():
-                made = checkout.create()
-                if turn:
-                    results.add(CREATION, whose, made)
-    print(f"Load of the machine: {os.getloadavg()[0]:.1f}\n")
+                        results.add(name, label, {**figures, "ratio": ratio})
+            for label, checkout in checkouts.items() if arguments.only in "partitions" else ():
+                created = checkout.create()
+                if round_number:
+                    results.add(CREATION, label, created)
+    print(f"Load average: {os.getloadavg()[0]:.1f}\n")
     print(render(results, rows()))
     return 0
 

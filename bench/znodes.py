@@ -1,9 +1,9 @@
-"""`pykbroker zookeeper` beside Apache ZooKeeper, on the same disk: requests a second, and the server's CPU time for each.
+"""Compare the throughput and CPU time of `pykbroker zookeeper` and Apache ZooKeeper on the same disk.
 
-    python bench/znodes.py [--rounds 3] [--scale 1.0] [--alone] [--server ours]
+    python bench/znodes.py [--rounds 3] [--scale 1.0] [--alone] [--only read]
 
-Raw sockets and ready-made packets, so that the client costs little. Each server is measured in turns and warmed up before;
-Apache's has its whole JIT and 1 GB of heap. Needs Java 17 and Maven unless `--alone`.
+The client sends prebuilt packets over raw sockets. The servers are warmed up and measured alternately. Apache ZooKeeper
+runs with the full JIT and a 1 GB heap, and needs Java 17 and Maven.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from zk.data import OPEN_ACL_UNSAFE
 PATH = "/bench"
 DATA = b"x" * 100
 SESSIONS, IN_FLIGHT = 50, 64
-PATIENCE_S = 30
+TIMEOUT_S = 30
 REPLY = struct.Struct(">iiqi")  # length, xid, zxid, error
 
 SET = proto.request_packet(
@@ -43,7 +43,7 @@ CREATE = proto.request_packet(
     proto.build(schemas.CreateRequest, path=PATH + "/s-", data=DATA, acl=OPEN_ACL_UNSAFE, flags=3),
 )
 
-MEASURES = {  # name -> packet, sessions, requests in flight on each, how many requests
+MEASURES = {  # name -> (packet, sessions, in flight per session, total requests)
     "write, one at a time": (SET, 1, 1, 3_000),
     f"write, {IN_FLIGHT} in flight": (SET, 1, IN_FLIGHT, 30_000),
     f"write, {SESSIONS} sessions": (SET, SESSIONS, 1, 20_000),
@@ -63,7 +63,7 @@ ROWS = [
 
 
 class OurServer(PykbrokerProcess):
-    """`pykbroker zookeeper`, as clients of it are counted in tests: any number from one address."""
+    """`pykbroker zookeeper` without a connection limit."""
 
     name = "pykbroker-zookeeper"
 
@@ -76,8 +76,7 @@ class OurServer(PykbrokerProcess):
 
 
 def session(address: str) -> socket.socket:
-    """A connection with a session of its own."""
-    return with_session(rawwire.connect(address, PATIENCE_S))
+    return with_session(rawwire.connect(address, TIMEOUT_S))
 
 
 def with_session(sock: socket.socket) -> socket.socket:
@@ -88,14 +87,14 @@ def with_session(sock: socket.socket) -> socket.socket:
 
 
 def ask(sock: socket.socket, packet: bytes) -> int:
-    """The error code of the answer."""
+    """Send a request and return the response's error code."""
     sock.sendall(packet)
     return int(struct.unpack_from(">i", rawwire.read_frame(sock), 12)[0])
 
 
 @contextmanager
 def sessions(address: str, count: int) -> Iterator[list[socket.socket]]:
-    """Closed in the end, so that their ephemeral znodes go."""
+    """Open sessions, and close them afterwards so that their ephemeral znodes are deleted."""
     socks = [session(address) for _ in range(count)]
     try:
         yield socks
@@ -107,46 +106,45 @@ def sessions(address: str, count: int) -> Iterator[list[socket.socket]]:
 
 
 def make_znode(address: str) -> None:
-    """The one that is written and read."""
     created = proto.build(schemas.CreateRequest, path=PATH, data=DATA, acl=OPEN_ACL_UNSAFE, flags=0)
     with sessions(address, 1) as (sock,):
         assert ask(sock, proto.request_packet(1, proto.Op.CREATE, created)) == 0
 
 
 def drive(socks: list[socket.socket], packet: bytes, in_flight: int, count: int) -> None:
-    """`count` requests in all, up to `in_flight` unanswered on each connection."""
+    """Send `count` requests in total, with up to `in_flight` outstanding on each connection."""
     epoll = select.epoll()
-    owed = {}
+    states = {}
     for sock in socks:
         sock.setblocking(False)
         epoll.register(sock, select.EPOLLIN)
         sock.send(packet * in_flight)
-        owed[sock.fileno()] = (sock, in_flight, b"")
-    answered, sent = 0, in_flight * len(socks)
-    while answered < sent:
-        ready = epoll.poll(PATIENCE_S)
-        assert ready, f"no answer in {PATIENCE_S} s"
+        states[sock.fileno()] = (sock, in_flight, b"")
+    received, sent = 0, in_flight * len(socks)
+    while received < sent:
+        ready = epoll.poll(TIMEOUT_S)
+        assert ready, f"no response within {TIMEOUT_S} s"
         for fd, _ in ready:
-            sock, waiting, rest = owed[fd]
-            taken, rest = whole_answers(rest + sock.recv(1 << 18))
-            answered += taken
+            sock, waiting, rest = states[fd]
+            taken, rest = take_responses(rest + sock.recv(1 << 18))
+            received += taken
             waiting -= taken
             more = min(in_flight - waiting, max(count - sent, 0)) if waiting <= in_flight // 2 else 0
             if more:
                 sock.send(packet * more)
                 sent += more
-            owed[fd] = (sock, waiting + more, rest)
+            states[fd] = (sock, waiting + more, rest)
     epoll.close()
 
 
-def whole_answers(data: bytes) -> tuple[int, bytes]:
-    """How many whole answers there are, and what is behind them."""
+def take_responses(data: bytes) -> tuple[int, bytes]:
+    """Return the number of complete responses and the remaining bytes."""
     at = taken = 0
     while len(data) - at >= REPLY.size:
         length, xid, _, error = REPLY.unpack_from(data, at)
         if len(data) - at - 4 < length:
             break
-        assert (xid, error) == (1, 0), f"answer {xid} with error {error}"
+        assert (xid, error) == (1, 0), f"unexpected response: xid {xid}, error {error}"
         at += 4 + length
         taken += 1
     return taken, data[at:]
@@ -167,30 +165,32 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--scale", type=float, default=1.0, help="of the number of requests")
-    parser.add_argument("--alone", action="store_true", help="without Apache ZooKeeper")
-    parser.add_argument("--only", default="", help="measures whose name holds this")
+    parser.add_argument("--scale", type=float, default=1.0, help="scale the request counts by this")
+    parser.add_argument("--alone", action="store_true", help="skip Apache ZooKeeper")
+    parser.add_argument("--only", default="", help="run the measurements whose names contain this")
     arguments = parser.parse_args()
     servers: list[BrokerProcess] = [OurServer()]
     if not arguments.alone:
-        quick = {"tickTime": "2000"}
-        servers.append(ZooKeeperServer(version="3.9.3", settings=quick, tuned_for_speed=True))
+        server_settings = {"tickTime": "2000"}
+        servers.append(ZooKeeperServer(version="3.9.3", settings=server_settings, tuned_for_speed=True))
     names = [name for name in MEASURES if arguments.only in name]
     results = Results([server.name for server in servers])
     try:
         for server in servers:
             server.start()
             make_znode(server.bootstrap)
-        for turn in range(arguments.rounds + 1):  # the first warms up
+        for round_number in range(arguments.rounds + 1):  # Round 0 is a warm-up.
             for name in names:
                 for server in servers:
-                    figures = measure(server, name, arguments.scale if turn else arguments.scale * 0.5)
-                    if turn:
+                    figures = measure(
+                        server, name, arguments.scale if round_number else arguments.scale * 0.5
+                    )
+                    if round_number:
                         results.add(name, server.name, figures)
     finally:
         for server in servers:
             server.close()
-    print(f"Load of the machine: {os.getloadavg()[0]:.1f}\n")
+    print(f"Load average: {os.getloadavg()[0]:.1f}\n")
     print(render(results, ROWS))
     return 0
 

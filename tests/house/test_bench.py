@@ -1,6 +1,4 @@
-"""The scripts in bench find what they use, since nothing else runs them between two looks at the figures; and they know
-when a median holds.
-"""
+"""Tests of the benchmark scripts, which nothing else in the test suite runs."""
 
 from __future__ import annotations
 
@@ -20,7 +18,7 @@ def test_every_script_can_be_imported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("rounds", "holds"),
+    ("rounds", "is_stable"),
     [
         ([100], True),
         ([100, 109], True),
@@ -31,5 +29,5 @@ def test_every_script_can_be_imported() -> None:
         ([50, 50, *[100] * 7, 200, 200], True),
     ],
 )
-def test_more_rounds_bear_more_that_are_far_off(rounds: list[float], holds: bool) -> None:
-    assert run_path(str(BENCH / "table.py"))["holds"](rounds) is holds
+def test_more_rounds_tolerate_more_outliers(rounds: list[float], is_stable: bool) -> None:
+    assert run_path(str(BENCH / "table.py"))["is_median_stable"](rounds) is is_stable
