@@ -164,8 +164,8 @@ def main() -> int:
             for name, (in_flight, count) in WRITES.items() if arguments.only in "write" else ():
                 for label, checkout in checkouts.items():
                     wait_until_idle(*checkout.pids)
-                    count = int(count * arguments.scale)
-                    figures = {role: checkout.write(role, in_flight, count) for role in ROLES}
+                    scaled = int(count * arguments.scale)
+                    figures = {role: checkout.write(role, in_flight, scaled) for role in ROLES}
                     if round_number:
                         ratio = figures["leader"] / figures["alone"]
                         results.add(name, label, {**figures, "ratio": ratio})

@@ -31,3 +31,23 @@ def test_every_script_can_be_imported() -> None:
 )
 def test_more_rounds_tolerate_more_outliers(rounds: list[float], is_stable: bool) -> None:
     assert run_path(str(BENCH / "table.py"))["is_median_stable"](rounds) is is_stable
+
+
+def test_voters_gives_each_checkout_the_same_number_of_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    counts = set()
+
+    class Checkout:
+        pids = ()
+
+        def __init__(self, *_: object) -> None: ...
+
+        def write(self, role: str, in_flight: int, count: int) -> float:
+            counts.add(count)
+            return 1.0
+
+    monkeypatch.syspath_prepend(BENCH)
+    monkeypatch.setattr("sys.argv", ["voters.py", "--only", "write", "--scale", "0.5", "--beside", "other"])
+    main = run_path(str(BENCH / "voters.py"))["main"]
+    main.__globals__.update(Checkout=Checkout, wait_until_idle=lambda: None)
+    assert main() == 0
+    assert counts == {500, 10_000}
