@@ -42,7 +42,7 @@ class Decoded:
     def value(self, name: str) -> object:
         """Return the value of a header field."""
         header = self.part("header")
-        return next((piece.value for piece in header.inner if piece.name == name), None) if header else None
+        return next((node.value for node in header.inner if node.name == name), None) if header else None
 
     @property
     def title(self) -> str:
@@ -56,7 +56,7 @@ class _Reader:
         self.result = Decoded(data)
         self.pos = 0
         self.end = len(data)  # The end of the frame.
-        self.unfold = Unfolder()
+        self.expand = Unfolder()
 
     def fail(self, text: str, start: int, end: int, path: str = "") -> None:
         raise TraceError(text, path, start, end)
@@ -67,15 +67,15 @@ class _Reader:
         if len(data) < LENGTH_BYTES:
             self.fail(f"{len(data)} bytes cannot hold the length prefix", 0, len(data))
         stated = int.from_bytes(data[:LENGTH_BYTES], "big", signed=True)
-        piece = Piece("length", "int32", "value", 0, LENGTH_BYTES, LENGTH_BYTES, stated)
-        self.result.parts.append(piece)
+        node = Piece("length", "int32", "value", 0, LENGTH_BYTES, LENGTH_BYTES, stated)
+        self.result.parts.append(node)
         self.pos = LENGTH_BYTES
         if foreign := foreign_protocol(data[:LENGTH_BYTES]):
             self.fail(foreign, 0, LENGTH_BYTES, "length")
         if stated < 0:
             self.fail("a negative length", 0, LENGTH_BYTES, "length")
         if stated != len(data) - LENGTH_BYTES:
-            piece.note = f"{len(data) - LENGTH_BYTES} bytes follow"
+            node.note = f"{len(data) - LENGTH_BYTES} bytes follow"
             self.end = min(self.end, LENGTH_BYTES + stated)
 
     def declared_part(self, name: str, message: Message, version: int) -> Piece:
@@ -86,7 +86,7 @@ class _Reader:
             )
         part = Piece(name, f"{message.name} v{version}", "struct", self.pos, self.pos, self.pos, 1)
         self.result.parts.append(part)
-        self.pos = trace(message, version, self.result.data[: self.end], self.pos, part, self.unfold)
+        self.pos = trace(message, version, self.result.data[: self.end], self.pos, part, self.expand)
         return part
 
     def body(self, message: Message, version: int) -> None:
@@ -200,11 +200,11 @@ def faults(decoded: Decoded) -> list[tuple[WireError, bytes]]:
     """Return the non-fatal errors with their full paths, each with the buffer that its position refers to."""
     errors: list[tuple[WireError, bytes]] = []
 
-    def visit(piece: Piece, data: bytes, path: str) -> None:
-        inner = data if piece.data is None else piece.data
-        if piece.fault:
-            errors.append((WireError(piece.fault.message, path, piece.fault.position), inner))
-        for child in piece.inner:
+    def visit(node: Piece, data: bytes, path: str) -> None:
+        inner = data if node.data is None else node.data
+        if node.fault:
+            errors.append((WireError(node.fault.message, path, node.fault.position), inner))
+        for child in node.inner:
             step = child.name if child.name.startswith("[") or not path else f".{child.name}"
             visit(child, inner, path if child.shape in ("tag", "tags") else path + step)
 

@@ -67,17 +67,17 @@ def to_json(decoded: Decoded) -> Json:
     return result
 
 
-def of_piece(piece: Piece) -> Any:
-    if piece.shape == "value":
-        return value_to_json(piece.type, piece.value)
-    if piece.value is None:
+def of_piece(node: Piece) -> Any:
+    if node.shape == "value":
+        return value_to_json(node.type, node.value)
+    if node.value is None:
         return None
-    if piece.shape == "list":
-        return [of_piece(inner) for inner in piece.inner]
-    if piece.shape == "batches":
-        return recordsform.of_records(piece)
+    if node.shape == "list":
+        return [of_piece(inner) for inner in node.inner]
+    if node.shape == "batches":
+        return recordsform.of_records(node)
     result: Json = {}
-    for inner in piece.inner:
+    for inner in node.inner:
         if inner.name == TAGS:
             result |= _tags_to_json(inner)
         else:
@@ -85,10 +85,10 @@ def of_piece(piece: Piece) -> Any:
     return result
 
 
-def _tags_to_json(piece: Piece) -> Json:
+def _tags_to_json(node: Piece) -> Json:
     result: Json = {}
     unknown = {}
-    for label in piece.inner:
+    for label in node.inner:
         for inner in label.inner:
             if inner.name == label.name:
                 unknown[inner.name] = recordsform.of_bytes(inner.value)

@@ -20,17 +20,17 @@ _NUMBERS = {
 }
 
 
-def meaning(piece: Piece) -> str:
-    value = piece.value
-    if not isinstance(value, int) or isinstance(value, bool) or piece.shape != "value":
+def meaning(node: Piece) -> str:
+    value = node.value
+    if not isinstance(value, int) or isinstance(value, bool) or node.shape != "value":
         return ""
-    if piece.name.endswith("error_code"):
+    if node.name.endswith("error_code"):
         return _ERRORS.get(value, "unknown error code")
-    if piece.name in ("api_key", "request_api_key"):
+    if node.name in ("api_key", "request_api_key"):
         return apis()[value][0].name.removesuffix("Request") if value in apis() else "unknown API"
-    if (piece.type == "int64" and "timestamp" in piece.name) or piece.name == "log_append_time_ms":
+    if (node.type == "int64" and "timestamp" in node.name) or node.name == "log_append_time_ms":
         return time_text(value)
-    return _NUMBERS.get((piece.name, value), "")
+    return _NUMBERS.get((node.name, value), "")
 
 
 def time_text(ms: int) -> str:

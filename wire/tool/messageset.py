@@ -33,20 +33,20 @@ class Budget(Protocol):
 
 def message(name: str, data: bytes, at: int, budget: Budget, wrapped: bool = False) -> Piece:
     """Trace the message `data`, which starts at position `at`. `wrapped` is true inside a wrapper message."""
-    piece = Piece(name, f"message v{data[MAGIC_OFFSET]}", "struct", at, at, at + len(data), 1)
+    node = Piece(name, f"message v{data[MAGIC_OFFSET]}", "struct", at, at, at + len(data), 1)
     try:
-        _trace_fields(piece, data, at)
-        value = piece.inner[-1]
-        if _number(piece, "attributes") & CODEC_MASK:
+        _trace_fields(node, data, at)
+        value = node.inner[-1]
+        if _number(node, "attributes") & CODEC_MASK:
             if wrapped:
                 raise InvalidRecord("a compressed message inside a compressed message", "", at)
-            _expand_wrapper(piece, value, budget)
+            _expand_wrapper(node, value, budget)
     except WireError as error:
-        piece.fault = WireError(error.message, "", at if error.position is None else error.position)
-    return piece
+        node.fault = WireError(error.message, "", at if error.position is None else error.position)
+    return node
 
 
-def _trace_fields(piece: Piece, data: bytes, at: int) -> None:
+def _trace_fields(node: Piece, data: bytes, at: int) -> None:
     magic = data[MAGIC_OFFSET]
     pos = 0
     for name, type_, size in _FIELDS[: 5 + magic]:
@@ -54,16 +54,16 @@ def _trace_fields(piece: Piece, data: bytes, at: int) -> None:
         pos += size
         if pos > len(data):
             break
-        piece.inner.append(Piece(name, type_, "value", at + pos - size, at + pos, at + pos, number))
+        node.inner.append(Piece(name, type_, "value", at + pos - size, at + pos, at + pos, number))
     if len(data) < OVERHEADS[magic]:
         raise InvalidRecord(f"a message of {len(data)} bytes is too short for format v{magic}", "", at)
-    computed, crc = crc32(data[MAGIC_OFFSET:]), piece.inner[2]
+    computed, crc = crc32(data[MAGIC_OFFSET:]), node.inner[2]
     crc.note = "valid" if computed == crc.value else ""
     if computed != crc.value:
         crc.fault = WireError(
             f"stored checksum {crc.value} does not match computed {computed}", "", crc.start
         )
-    piece.inner[4].note = attributes_text(_number(piece, "attributes"))
+    node.inner[4].note = attributes_text(_number(node, "attributes"))
     for name in ("key", "value"):
         length = int.from_bytes(data[pos : pos + 4], "big", signed=True)
         left = len(data) - pos - 4
@@ -71,15 +71,15 @@ def _trace_fields(piece: Piece, data: bytes, at: int) -> None:
             raise InvalidRecord(f"{name}: a length of {length}; bytes left: {max(left, 0)}", "", at + pos)
         end = pos + 4 + max(length, 0)
         content = None if length < 0 else data[pos + 4 : end]
-        piece.inner.append(Piece(name, "int32 bytes", "value", at + pos, at + end, at + end, content))
+        node.inner.append(Piece(name, "int32 bytes", "value", at + pos, at + end, at + end, content))
         pos = end
     if pos != len(data):
         raise InvalidRecord(f"{len(data) - pos} bytes remain after the value of a message", "", at + pos)
 
 
-def _expand_wrapper(piece: Piece, value: Piece, budget: Budget) -> None:
+def _expand_wrapper(node: Piece, value: Piece, budget: Budget) -> None:
     """Decompress and trace the messages in a wrapper's value."""
-    number, magic = _number(piece, "attributes") & CODEC_MASK, _number(piece, "magic")
+    number, magic = _number(node, "attributes") & CODEC_MASK, _number(node, "magic")
     codec = Message(0, magic, number, 0, None, None).codec
     if value.value is None:
         raise InvalidRecord("a compressed message without a value", "", value.start)
@@ -108,5 +108,5 @@ def attributes_text(attributes: int) -> str:
     return ", ".join(words + ["append time"] * bool(attributes & TIMESTAMP_TYPE_BIT))
 
 
-def _number(piece: Piece, name: str) -> int:
-    return next(int(inner.value) for inner in piece.inner if inner.name == name)
+def _number(node: Piece, name: str) -> int:
+    return next(int(inner.value) for inner in node.inner if inner.name == name)

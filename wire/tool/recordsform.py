@@ -102,20 +102,20 @@ def _encode_text(text: str, path: str) -> bytes:
 # Records
 
 
-def of_records(piece: Piece) -> Json:
-    result: Json = {"batches": [_batch_to_json(batch) for batch in piece.inner if batch.shape == "struct"]}
+def of_records(node: Piece) -> Json:
+    result: Json = {"batches": [_batch_to_json(batch) for batch in node.inner if batch.shape == "struct"]}
     try:
-        exact = records_of(result, "") == piece.value
+        exact = records_of(result, "") == node.value
     except WireError:
         exact = False
     if not exact:
-        result["raw"] = piece.value.hex()
+        result["raw"] = node.value.hex()
     return result
 
 
-def _message_to_json(piece: Piece) -> Json:
+def _message_to_json(node: Piece) -> Json:
     result: Json = {}
-    for inner in piece.inner:
+    for inner in node.inner:
         if inner.name == "crc" and inner.fault is None:
             continue
         if inner.shape == "messages":
@@ -125,11 +125,11 @@ def _message_to_json(piece: Piece) -> Json:
     return result
 
 
-def _batch_to_json(piece: Piece) -> Json:
-    if piece.type != BATCH:
-        return _message_to_json(piece)
-    fields: Json = {inner.name: inner.value for inner in piece.inner[:-1]}
-    body = piece.inner[-1]
+def _batch_to_json(node: Piece) -> Json:
+    if node.type != BATCH:
+        return _message_to_json(node)
+    fields: Json = {inner.name: inner.value for inner in node.inner[:-1]}
+    body = node.inner[-1]
     result = {name: value for name, value in fields.items() if name not in COMPUTED}
     result["records"] = [_record_to_json(record) for record in body.inner]
     try:
@@ -142,14 +142,14 @@ def _batch_to_json(piece: Piece) -> Json:
         if fields[name] != value
     }
     wrong.pop("batch_length", None)  # Another compressor may produce a different length.
-    if "crc" in wrong and all(inner.fault is None for inner in piece.inner):
+    if "crc" in wrong and all(inner.fault is None for inner in node.inner):
         del wrong["crc"]
     return wrong | result
 
 
-def _record_to_json(piece: Piece) -> Json:
+def _record_to_json(node: Piece) -> Json:
     result: Json = {}
-    for inner in piece.inner:
+    for inner in node.inner:
         if inner.name == "headers":
             result["headers"] = [
                 {part.name: None if part.value is None else of_bytes(part.value) for part in header.inner}

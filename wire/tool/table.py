@@ -60,21 +60,21 @@ def _parts(decoded: Decoded, paths: bool) -> Iterator[TableRow]:
             yield from _rows(part, decoded.data, "", "", paths)
 
 
-def _rows(piece: Piece, data: bytes, plus: str, prefix: str, paths: bool) -> Iterator[TableRow]:
+def _rows(node: Piece, data: bytes, plus: str, prefix: str, paths: bool) -> Iterator[TableRow]:
     """Yield the rows of a node and its children. `prefix` is the parent's path or the indentation."""
-    name = f"tag {piece.name}" if piece.shape == "tag" else piece.name
+    name = f"tag {node.name}" if node.shape == "tag" else node.name
     if paths:
         name = f"{prefix}{name}" if not prefix or name.startswith("[") else f"{prefix}.{name}"
     else:
         name = prefix + name
-    own = data[piece.start : piece.head]
-    yield TableRow(f"{plus}{piece.start}", hex_text(own), name, piece.type, value_text(piece))
-    if piece.data is not None:
-        data, plus = piece.data, "+"
+    own = data[node.start : node.head]
+    yield TableRow(f"{plus}{node.start}", hex_text(own), name, node.type, value_text(node))
+    if node.data is not None:
+        data, plus = node.data, "+"
     child_prefix = name if paths else prefix + "  "
-    if paths and piece.shape in ("tag", "tags"):
+    if paths and node.shape in ("tag", "tags"):
         child_prefix = prefix  # Tagged fields belong to their struct.
-    for inner in piece.inner:
+    for inner in node.inner:
         yield from _rows(inner, data, plus, child_prefix, paths)
 
 
@@ -82,30 +82,30 @@ def hex_text(data: bytes) -> str:
     return data[:MAX_SHOWN_BYTES].hex(" ") + (" .." if len(data) > MAX_SHOWN_BYTES else "")
 
 
-def value_text(piece: Piece) -> str:
-    text = _shape_text(piece)
-    note = piece.note or meaning(piece)
-    parts = [text, f"({note})" if note else "", f"<-- {piece.fault.message}" if piece.fault else ""]
+def value_text(node: Piece) -> str:
+    text = _shape_text(node)
+    note = node.note or meaning(node)
+    parts = [text, f"({note})" if note else "", f"<-- {node.fault.message}" if node.fault else ""]
     return "  ".join(part for part in parts if part)
 
 
-def _shape_text(piece: Piece) -> str:
-    value = piece.value
+def _shape_text(node: Piece) -> str:
+    value = node.value
     if value is None:
         return "null"
-    if piece.shape == "struct":
+    if node.shape == "struct":
         return ""
-    if piece.shape == "list":
+    if node.shape == "list":
         return count(value, "element")
-    if piece.shape == "tags":
+    if node.shape == "tags":
         return count(value, "field") if value else "none"
-    if piece.shape == "tag":
+    if node.shape == "tag":
         return count(value[1], "byte")
-    if piece.shape == "batches":
-        return f"{count(len(value), 'byte')}, {count(len(piece.inner), 'batch', 'batches')}"
-    if piece.shape == "messages":
-        return count(len(piece.inner), "message")
-    return _scalar_text(piece.type, value)
+    if node.shape == "batches":
+        return f"{count(len(value), 'byte')}, {count(len(node.inner), 'batch', 'batches')}"
+    if node.shape == "messages":
+        return count(len(node.inner), "message")
+    return _scalar_text(node.type, value)
 
 
 def _scalar_text(type_: str, value: Any) -> str:

@@ -56,7 +56,7 @@ class Piece:
         head: The end of the node's own bytes, such as a count, and the start of its children.
         value: The parsed value. For a list it is the count, and for a struct 1; None means null.
         data: The decompressed bytes that the children's positions refer to, if any.
-        fault: An error in this node that does not prevent reading the rest of the message.
+        error: An error in this node that does not prevent reading the rest of the message.
     """
 
     name: str
@@ -81,14 +81,14 @@ class TraceError(WireError):
 
 
 def trace(
-    message: Message, version: int, data: bytes, pos: int, into: Piece, unfold: Unfold | None = None
+    message: Message, version: int, data: bytes, pos: int, into: Piece, expand: Unfold | None = None
 ) -> int:
     """Add the fields of the message at `data[pos:]` to `into`, and return the end position.
 
-    `unfold` is called for each `records` field. After a TraceError, `into` keeps the fields that were read.
+    `expand` is called for each `records` field. After a TraceError, `into` keeps the fields that were read.
     """
     tree = message.struct(version)
-    tracer = _Tracer(data, pos, unfold)
+    tracer = _Tracer(data, pos, expand)
     into.start = into.head = into.end = tracer.start = pos
     try:
         tracer.struct(tree, into)
@@ -99,12 +99,12 @@ def trace(
 
 
 class _Tracer:
-    def __init__(self, data: bytes, pos: int, unfold: Unfold | None) -> None:
+    def __init__(self, data: bytes, pos: int, expand: Unfold | None) -> None:
         self.stream = io.BytesIO(data)
         self.stream.seek(pos)
         self.path: list[str] = []
         self.start = pos  # The start of the field being read.
-        self.unfold = unfold
+        self.expand = expand
 
     def failure(self, error: Exception) -> TraceError:
         position = self.stream.tell()
@@ -130,49 +130,49 @@ class _Tracer:
     def named(self, step: str, name: str, codec: Any, parent: Piece) -> Piece:
         """Read a named node. After an error, `path` still includes it."""
         self.path.append(step)
-        piece = self.piece(name, codec, parent)
+        node = self.read_node(name, codec, parent)
         self.path.pop()
-        return piece
+        return node
 
-    def piece(self, name: str, codec: Any, parent: Piece) -> Piece:
+    def read_node(self, name: str, codec: Any, parent: Piece) -> Piece:
         start = self.stream.tell()
-        piece = Piece(name, type_name(codec), "value", start, start, start)
+        node = Piece(name, type_name(codec), "value", start, start, start)
         if isinstance(codec, GroupStruct | NullableStruct):
-            self.group(codec, piece, parent)
+            self.group(codec, node, parent)
         elif isinstance(codec, Array):
-            self.array(codec, piece, parent)
+            self.array(codec, node, parent)
         else:
-            piece.value = self.read(codec)
-            piece.end = piece.head = self.stream.tell()
-            if isinstance(codec, Records) and piece.value is not None:
-                piece.head -= len(piece.value)
-                if self.unfold:
-                    self.unfold(piece)
-        piece.end = self.stream.tell()
-        return piece
+            node.value = self.read(codec)
+            node.end = node.head = self.stream.tell()
+            if isinstance(codec, Records) and node.value is not None:
+                node.head -= len(node.value)
+                if self.expand:
+                    self.expand(node)
+        node.end = self.stream.tell()
+        return node
 
-    def group(self, codec: GroupStruct | NullableStruct, piece: Piece, parent: Piece) -> None:
-        piece.shape, piece.value = "struct", 1
+    def group(self, codec: GroupStruct | NullableStruct, node: Piece, parent: Piece) -> None:
+        node.shape, node.value = "struct", 1
         if isinstance(codec, NullableStruct):
             if self.read(codec.marker) < codec.tagged:
-                piece.value = None
-            piece.head = self.stream.tell()
+                node.value = None
+            node.head = self.stream.tell()
             codec = codec.subcon
-        if piece.value is not None:
-            self.read_children(parent, piece, lambda: self.struct(codec, piece))
+        if node.value is not None:
+            self.read_children(parent, node, lambda: self.struct(codec, node))
 
-    def array(self, codec: Array, piece: Piece, parent: Piece) -> None:
-        self.start = piece.start
-        count = piece.value = codec._read_length(self.stream, None, "")
-        piece.head = self.stream.tell()
+    def array(self, codec: Array, node: Piece, parent: Piece) -> None:
+        self.start = node.start
+        count = node.value = codec._read_length(self.stream, None, "")
+        node.head = self.stream.tell()
         if count is not None and count * codec.smallest > remaining(self.stream):
             raise WireError(f"{count} elements cannot fit into {remaining(self.stream)} bytes")
         if isinstance(codec.subcon, FormatField):
-            piece.value = count if count is None else self.numbers(codec.subcon, count)
-            piece.head = self.stream.tell()
+            node.value = count if count is None else self.numbers(codec.subcon, count)
+            node.head = self.stream.tell()
             return
-        piece.shape = "list"
-        self.read_children(parent, piece, lambda: self.elements(codec.subcon, count or 0, piece))
+        node.shape = "list"
+        self.read_children(parent, node, lambda: self.elements(codec.subcon, count or 0, node))
 
     def numbers(self, codec: Any, count: int) -> list[Any]:
         """Read an array of numbers as a single value."""
@@ -183,34 +183,34 @@ class _Tracer:
             self.path.pop()
         return values
 
-    def elements(self, codec: Any, count: int, piece: Piece) -> None:
+    def elements(self, codec: Any, count: int, node: Piece) -> None:
         for index in range(count):
             step = f"[{index}]"
-            piece.inner.append(self.named(step, step, codec, piece))
+            node.inner.append(self.named(step, step, codec, node))
 
-    def read_children(self, parent: Piece, piece: Piece, action: Callable[[], None]) -> None:
+    def read_children(self, parent: Piece, node: Piece, action: Callable[[], None]) -> None:
         """Read a node's children. If that fails, keep the partial node in `parent`."""
         try:
             action()
         except FAILURES:
-            piece.end = self.stream.tell()
-            parent.inner.append(piece)
+            node.end = self.stream.tell()
+            parent.inner.append(node)
             raise
 
     def tags(self, section: TagSection, into: Piece) -> None:
         start = self.stream.tell()
-        piece = Piece(TAGS, "uvarint", "tags", start, start, start)
+        node = Piece(TAGS, "uvarint", "tags", start, start, start)
         self.path.append(f".({TAGS})")
-        piece.value = count = self.read(UVarint)
-        piece.head = self.stream.tell()
+        node.value = count = self.read(UVarint)
+        node.head = self.stream.tell()
         if count * 2 > remaining(self.stream):
             raise WireError(f"{count} tagged fields cannot fit into {remaining(self.stream)} bytes")
         self.path.pop()
-        self.read_children(into, piece, lambda: self.tagged_fields(section, count, piece))
-        piece.end = self.stream.tell()
-        into.inner.append(piece)
+        self.read_children(into, node, lambda: self.tagged_fields(section, count, node))
+        node.end = self.stream.tell()
+        into.inner.append(node)
 
-    def tagged_fields(self, section: TagSection, count: int, piece: Piece) -> None:
+    def tagged_fields(self, section: TagSection, count: int, node: Piece) -> None:
         last = -1
         for _ in range(count):
             start = self.stream.tell()
@@ -222,7 +222,7 @@ class _Tracer:
             last, known = tag, section.by_tag.get(tag)
             content = self.stream.tell()
             label = Piece(str(tag), "tag, size", "tag", start, content, content + size, (tag, size))
-            piece.inner.append(label)
+            node.inner.append(label)
             if known is None:
                 label.inner.append(Piece(str(tag), "bytes", "value", content, content, content + size))
                 label.inner[0].value = self.stream.read(size)

@@ -1,6 +1,6 @@
 """Trace the record batches inside a `records` field.
 
-Errors are stored in a node's `fault` instead of being raised, because the rest of the message is still readable. A
+Errors are stored in a node's `error` instead of being raised, because the rest of the message is still readable. A
 Fetch response may end with a truncated batch, which is not an error.
 
 A few compressed bytes can hold millions of records, so decompressed bytes and shown records are limited per input.
@@ -46,17 +46,17 @@ class Unfolder:
         self.room = unpacked_bytes
         self.left = shown_records
 
-    def __call__(self, piece: Piece) -> None:
+    def __call__(self, node: Piece) -> None:
         """Add the batches of a `records` field to its node."""
-        piece.shape = "batches"
-        data: bytes = piece.value
+        node.shape = "batches"
+        data: bytes = node.value
         pos = 0
         while pos < len(data):
-            at = piece.head + pos
+            at = node.head + pos
             try:
                 size = peek_size(data, pos, len(data))
                 if size is None or pos + size > len(data):
-                    piece.inner.append(
+                    node.inner.append(
                         _rest("(incomplete)", at, data[pos:], _truncation_note(size, len(data) - pos))
                     )
                     return
@@ -66,30 +66,30 @@ class Unfolder:
             except WireError as error:
                 rest = _rest("(unreadable)", at, data[pos:], "")
                 rest.fault = WireError(error.message, "", at)
-                piece.inner.append(rest)
+                node.inner.append(rest)
                 return
-            name = f"[{len(piece.inner)}]"
+            name = f"[{len(node.inner)}]"
             one = data[pos : pos + size]
-            piece.inner.append(message(name, one, at, self) if is_legacy else self.batch(name, one, at))
+            node.inner.append(message(name, one, at, self) if is_legacy else self.batch(name, one, at))
             pos += size
 
     def batch(self, name: str, data: bytes, at: int) -> Piece:
         """Trace the complete batch `data`, which starts at position `at` of the input."""
         header = read_header(data)
-        piece = Piece(name, "record batch", "struct", at, at, at + len(data), 1)
+        node = Piece(name, "record batch", "struct", at, at, at + len(data), 1)
         pos = at
         for field, type_, value in zip(header._fields, HEADER_TYPES, header, strict=True):
             end = pos + SIZES[type_]
-            piece.inner.append(Piece(field, type_, "value", pos, end, end, value))
+            node.inner.append(Piece(field, type_, "value", pos, end, end, value))
             pos = end
-        _annotate_header(piece, data, header)
+        _annotate_header(node, data, header)
         body = Piece("records", "records", "list", pos, pos, at + len(data), header.count)
-        piece.inner.append(body)
+        node.inner.append(body)
         try:
             self.records(body, data[HEADER_SIZE:], header)
         except WireError as error:
             body.fault = WireError(error.message, "", error.position if error.position is not None else pos)
-        return piece
+        return node
 
     def records(self, body: Piece, payload: bytes, header: BatchHeader) -> None:
         """Add the batch's records to `body`. After a WireError, it keeps those that were read."""
@@ -126,42 +126,42 @@ class _RecordReader:
 
     def record(self, index: int, header: BatchHeader, body: Piece) -> None:
         at = self.base + self.pos
-        piece = Piece(f"[{index}]", "record", "struct", at, at, at, 1)
-        body.inner.append(piece)
+        node = Piece(f"[{index}]", "record", "struct", at, at, at, 1)
+        body.inner.append(node)
         self.end = len(self.data)
-        length = self.varint(piece, "length")
+        length = self.varint(node, "length")
         if not 0 < length <= self.end - self.pos:
-            self.fail(f"record {index} declares {length} bytes, and {self.end - self.pos} follow", piece)
+            self.fail(f"record {index} declares {length} bytes, and {self.end - self.pos} follow", node)
         stop = self.end = self.pos + length
         attributes = int.from_bytes(self.data[self.pos : self.pos + 1], "big", signed=True)
-        self.add(piece, "attributes", "int8", self.pos + 1, attributes)
-        delta = self.varint(piece, "timestamp_delta", "varlong")
-        piece.inner[-1].note = _timestamp_note(header, delta)
-        delta = self.varint(piece, "offset_delta")
-        piece.inner[-1].note = f"offset {header.base_offset + delta}"
-        self.sized(piece, "key")
-        self.sized(piece, "value")
-        self.headers(piece)
-        piece.end = self.base + self.pos
+        self.add(node, "attributes", "int8", self.pos + 1, attributes)
+        delta = self.varint(node, "timestamp_delta", "varlong")
+        node.inner[-1].note = _timestamp_note(header, delta)
+        delta = self.varint(node, "offset_delta")
+        node.inner[-1].note = f"offset {header.base_offset + delta}"
+        self.sized(node, "key")
+        self.sized(node, "value")
+        self.headers(node)
+        node.end = self.base + self.pos
         if self.pos != stop:
-            self.fail(f"record {index} ends {stop - self.pos} bytes before its declared end", piece)
+            self.fail(f"record {index} ends {stop - self.pos} bytes before its declared end", node)
 
-    def headers(self, piece: Piece) -> None:
+    def headers(self, node: Piece) -> None:
         start = self.base + self.pos
-        count = self.varint(piece, "headers")
-        listed = piece.inner.pop()
+        count = self.varint(node, "headers")
+        listed = node.inner.pop()
         if not 0 <= count * 2 <= self.end - self.pos:
             self.pos = start - self.base
-            self.fail(f"{self.end - self.pos} bytes cannot hold {count} record headers", piece)
+            self.fail(f"{self.end - self.pos} bytes cannot hold {count} record headers", node)
         listed.shape, listed.type = "list", "[]header"
-        piece.inner.append(listed)
+        node.inner.append(listed)
         for index in range(count):
             at = self.base + self.pos
             header = Piece(f"[{index}]", "header", "struct", at, at, at, 1)
             listed.inner.append(header)
             if self.sized(header, "key") is None:
                 self.pos = at - self.base
-                self.fail("a record header without a key", piece)
+                self.fail("a record header without a key", node)
             self.sized(header, "value")
             header.end = listed.end = self.base + self.pos
 
@@ -176,8 +176,8 @@ class _RecordReader:
     def sized(self, into: Piece, name: str) -> bytes | None:
         start = self.pos
         length = self.varint(into, name)
-        piece = into.inner[-1]
-        piece.type, piece.value = "varint bytes", None
+        node = into.inner[-1]
+        node.type, node.value = "varint bytes", None
         if length < -1 or length > self.end - self.pos:
             into.inner.pop()
             self.pos = start
@@ -186,7 +186,7 @@ class _RecordReader:
             return None
         data = self.data[self.pos : self.pos + length]
         self.pos += length
-        piece.value, piece.end, piece.head = data, self.base + self.pos, self.base + self.pos
+        node.value, node.end, node.head = data, self.base + self.pos, self.base + self.pos
         return data
 
     def add(self, into: Piece, name: str, type_: str, end: int, value: int) -> None:
@@ -218,8 +218,8 @@ def _timestamp_note(header: BatchHeader, delta: int) -> str:
     return f"{kind} {time_text(time) or time}"
 
 
-def _annotate_header(piece: Piece, data: bytes, header: BatchHeader) -> None:
-    fields = {inner.name: inner for inner in piece.inner}
+def _annotate_header(node: Piece, data: bytes, header: BatchHeader) -> None:
+    fields = {inner.name: inner for inner in node.inner}
     fields["attributes"].note = attributes_text(header.attributes)
     computed = compute_crc(data, 0, len(data))
     if computed == header.crc:
