@@ -47,7 +47,7 @@ class Client:
     def __init__(self, bootstrap: str) -> None:
         self.sock = rawwire.connect(bootstrap, TIMEOUT_S)
 
-    def ask(self, api: str, version: int, **fields: Any) -> Any:
+    def call(self, api: str, version: int, **fields: Any) -> Any:
         self.sock.sendall(request(api, version, **fields))
         data = rawwire.read_frame(self.sock)
         message = getattr(messages(api), f"{api}Response")
@@ -64,7 +64,7 @@ class Client:
             for name, value in configs.items()
         ]
         new_topic = module.CreatableTopic(name=topic, num_partitions=1, replication_factor=1, configs=rows)
-        self.ask("CreateTopics", 4, topics=[new_topic], timeout_ms=30_000)
+        self.call("CreateTopics", 4, topics=[new_topic], timeout_ms=30_000)
 
     def pipeline(self, frame: bytes, count: int) -> None:
         """Pipeline `count` copies of a request and read the responses."""
@@ -147,20 +147,20 @@ def describe_broker_configs(client: Client) -> None:
         resource_type=4, resource_name="0", configuration_keys=None
     )
     for _ in range(5):
-        client.ask("DescribeConfigs", 4, resources=[resource_] * 8000, include_synonyms=True)
+        client.call("DescribeConfigs", 4, resources=[resource_] * 8000, include_synonyms=True)
 
 
 def empty_names(api: str, version: int, field: str) -> Callable[[Client], None]:
     def attack(client: Client) -> None:
         for _ in range(3):
-            client.ask(api, version, **{field: [""] * 2_000_000})
+            client.call(api, version, **{field: [""] * 2_000_000})
 
     return attack
 
 
 def new_topics(client: Client) -> None:
     topics = [messages("Metadata").MetadataRequestTopic(name=f"m{number}") for number in range(5000)]
-    client.ask("Metadata", 4, topics=topics, allow_auto_topic_creation=True)
+    client.call("Metadata", 4, topics=topics, allow_auto_topic_creation=True)
 
 
 def tiny_segments(client: Client) -> None:
@@ -180,26 +180,26 @@ def many_producers(client: Client) -> None:
     module = messages("IncrementalAlterConfigs")
     change = module.AlterableConfig(name="segment.bytes", config_operation=0, value="100")
     change = module.AlterConfigsResource(resource_type=2, resource_name="t", configs=[change])
-    client.ask("IncrementalAlterConfigs", 0, resources=[change])
+    client.call("IncrementalAlterConfigs", 0, resources=[change])
     client.pipeline(rawwire.produce_request(0, "t", small_batch()), 1000)
 
 
 def leaving_members(client: Client) -> None:
-    client.ask("FindCoordinator", 0, key="g")
+    client.call("FindCoordinator", 0, key="g")
     identity = messages("LeaveGroup").MemberIdentity
     members = [identity(member_id=f"m{number}") for number in range(100_000)]
     for _ in range(5):
-        client.ask("LeaveGroup", 3, group_id="g", members=members)
+        client.call("LeaveGroup", 3, group_id="g", members=members)
 
 
 def unexpiring_offsets(client: Client) -> None:
     """Commit offsets with a retention time that overflows the expiry timestamp."""
-    client.ask("FindCoordinator", 0, key="g")
+    client.call("FindCoordinator", 0, key="g")
     module = messages("OffsetCommit")
     row = module.OffsetCommitRequestPartition(partition_index=0, committed_offset=1)
     topics = [module.OffsetCommitRequestTopic(name=BYSTANDER_TOPIC, partitions=[row])]
     for _ in range(500):
-        client.ask("OffsetCommit", 2, group_id="g", retention_time_ms=2**63 - 1, topics=topics)
+        client.call("OffsetCommit", 2, group_id="g", retention_time_ms=2**63 - 1, topics=topics)
 
 
 def many_partitions(client: Client) -> None:
@@ -312,7 +312,7 @@ def bystander_end_offset(bootstrap: str) -> int:
     partition = module.ListOffsetsPartition(partition_index=0, timestamp=-1)
     topics = [module.ListOffsetsTopic(name=BYSTANDER_TOPIC, partitions=[partition])]
     with closing(Client(bootstrap)) as client:
-        return int(client.ask("ListOffsets", 1, topics=topics).topics[0].partitions[0].offset)
+        return int(client.call("ListOffsets", 1, topics=topics).topics[0].partitions[0].offset)
 
 
 def measure(name: str, attack: Callable[[Client], None], idle: int) -> str:

@@ -145,9 +145,9 @@ def create(bootstrap: str, topic: str, partitions: int) -> None:
         row = messages("CreateTopics").CreatableTopic(
             name=topic, num_partitions=partitions, replication_factor=1
         )
-        (created,) = client.ask("CreateTopics", 4, topics=[row], timeout_ms=60_000).topics
+        (created,) = client.call("CreateTopics", 4, topics=[row], timeout_ms=60_000).topics
         assert created.error_code == 0, created
-        while client.ask("FindCoordinator", 4, coordinator_keys=["bench"]).coordinators[0].error_code:
+        while client.call("FindCoordinator", 4, coordinator_keys=["bench"]).coordinators[0].error_code:
             time.sleep(0.1)
     time.sleep(5)  # Let the broker finish creating the partitions.
 

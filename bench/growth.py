@@ -81,7 +81,7 @@ class Run:
     ) -> None:
         """Send `rows` in the request's `field`, and check the error codes in the response's `result_field`."""
         for first in range(0, len(rows), ROWS_PER_REQUEST):
-            response = self.client.ask(
+            response = self.client.call(
                 api, version, **{field: rows[first : first + ROWS_PER_REQUEST]}, **fields
             )
             assert not any(each.error_code for each in getattr(response, result_field)), getattr(
@@ -95,15 +95,15 @@ class Run:
         ]
         self.add("CreateTopics", 5, "topics", rows, "topics", timeout_ms=60_000)
 
-    def ask_coordinator(self, api: str, version: int, code: Callable[[Any], int], **fields: Any) -> None:
-        while error := ErrorCode(code(self.client.ask(api, version, **fields))):
+    def call_coordinator(self, api: str, version: int, code: Callable[[Any], int], **fields: Any) -> None:
+        while error := ErrorCode(code(self.client.call(api, version, **fields))):
             assert error.retriable, error
-            self.client.ask("FindCoordinator", 3, key=fields["group_id"])
+            self.client.call("FindCoordinator", 3, key=fields["group_id"])
             time.sleep(0.05)
 
     def join(self, api: str, group: str, number: int, **fields: Any) -> None:
         member = {"group_id": group, "member_id": f"{number:036}", "member_epoch": 0}
-        self.ask_coordinator(api, 1, lambda response: response.error_code, **member, **fields)
+        self.call_coordinator(api, 1, lambda response: response.error_code, **member, **fields)
 
     def measure_single_additions(
         self, title: str, rows: Sequence[Any], add: Callable[[Sequence[Any]], None]
@@ -183,7 +183,7 @@ def lag(run: Run, count: int) -> None:
             OffsetCommitRequestTopic(name=f"t{(number + n) % count}", partitions=offsets) for n in range(5)
         ]
         fields = {"group_id": f"g{number}", "generation_id_or_member_epoch": -1, "topics": rows}
-        run.ask_coordinator(
+        run.call_coordinator(
             "OffsetCommit", 8, lambda response: response.topics[0].partitions[0].error_code, **fields
         )
     command = [sys.executable, "-m", "pykbroker", "lag", "--bootstrap-server", run.broker.bootstrap]
@@ -204,12 +204,12 @@ def watches(run: Run, count: int) -> None:
 
     with ExitStack() as stack:
         writer, *watchers = (stack.enter_context(session(number)) for number in range(count + 1))
-        assert not znodes.ask(writer, packet(proto.Op.CREATE, schemas.CreateRequest, acl=OPEN_ACL_UNSAFE))
+        assert not znodes.call(writer, packet(proto.Op.CREATE, schemas.CreateRequest, acl=OPEN_ACL_UNSAFE))
         for each in watchers:
-            assert not znodes.ask(each, packet(proto.Op.ADD_WATCH, schemas.WatchesRequest, type=0))
+            assert not znodes.call(each, packet(proto.Op.ADD_WATCH, schemas.WatchesRequest, type=0))
         with run.measured(f"a change of a znode that {count:,} sessions watch", SAMPLES):
             for _ in range(SAMPLES):
-                assert not znodes.ask(writer, znodes.SET)
+                assert not znodes.call(writer, znodes.SET)
 
 
 def restart(run: Run, count: int) -> None:

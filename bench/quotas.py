@@ -27,7 +27,7 @@ def set_quota(client: Client, key: str, is_on: bool) -> None:
     """Set or remove the default user quota."""
     change = OpData(key=key, value=NEVER_REACHED, remove=not is_on)
     entry = RequestEntryData(entity=[EntityData(entity_type="user", entity_name=None)], ops=[change])
-    (result,) = client.ask("AlterClientQuotas", 1, entries=[entry]).entries
+    (result,) = client.call("AlterClientQuotas", 1, entries=[entry]).entries
     assert not result.error_code, result
 
 

@@ -86,7 +86,7 @@ def with_session(sock: socket.socket) -> socket.socket:
     return sock
 
 
-def ask(sock: socket.socket, packet: bytes) -> int:
+def call(sock: socket.socket, packet: bytes) -> int:
     """Send a request and return the response's error code."""
     sock.sendall(packet)
     return int(struct.unpack_from(">i", rawwire.read_frame(sock), 12)[0])
@@ -101,14 +101,14 @@ def sessions(address: str, count: int) -> Iterator[list[socket.socket]]:
     finally:
         for sock in socks:
             sock.setblocking(True)
-            ask(sock, proto.request_packet(2, proto.Op.CLOSE_SESSION, b""))
+            call(sock, proto.request_packet(2, proto.Op.CLOSE_SESSION, b""))
             sock.close()
 
 
 def make_znode(address: str) -> None:
     created = proto.build(schemas.CreateRequest, path=PATH, data=DATA, acl=OPEN_ACL_UNSAFE, flags=0)
     with sessions(address, 1) as (sock,):
-        assert ask(sock, proto.request_packet(1, proto.Op.CREATE, created)) == 0
+        assert call(sock, proto.request_packet(1, proto.Op.CREATE, created)) == 0
 
 
 def drive(socks: list[socket.socket], packet: bytes, in_flight: int, count: int) -> None:
