@@ -25,7 +25,7 @@ MetadataRequest = Message(
     fields=[
         # null: all topics (v0 cannot be null: empty means all)
         Field("topics", Array(MetadataRequestTopic), nullable="1+"),
-        Field("allow_auto_topic_creation", Bool, "4+", default=True),  # KIP-204; before v4 always allowed
+        Field("allow_auto_topic_creation", Bool, "4+", default=True),  # KAFKA-5291; before v4 always allowed
         Field("include_cluster_authorized_operations", Bool, "8-10"),  # KIP-430
         Field("include_topic_authorized_operations", Bool, "8+"),  # KIP-430
     ],
