@@ -87,7 +87,7 @@ def test_an_error_quotes_a_long_name_in_part() -> None:
 
 
 def test_without_a_gate_the_handler_itself_is_called() -> None:
-    """So the seam for gates and faults costs a request nothing (docs/decisions/0012-a-gate.md)."""
+    """So the seam for gates and faults costs a request nothing (docs/decisions/0012-authorization-and-quotas.md)."""
     handle, _ = ROWS["FindCoordinator"].handler()
     bound = Dispatcher(ClockBroker())._bind(10, 0)
     assert bound is not None
