@@ -518,8 +518,10 @@ def _describe_failure(error: BaseException) -> str:
         cause = cause.exceptions[0]
     if isinstance(cause, ConnectionRefusedError):
         return "Connection refused"  # The text on Windows would be "Unknown error".
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return f"TLS certificate verify failed: {cause.verify_message}"
     if isinstance(cause, ssl.SSLError) and getattr(cause, "reason", None):
-        return f"TLS failed: {getattr(cause, 'verify_message', cause.reason)}"
+        return f"TLS failed: {cause.reason}"
     text = getattr(cause, "strerror", None) or str(cause) or CLOSED_BY_SERVER
     return str(text).rpartition("): ")[2]  # Remove the address that Trio prepends.
 

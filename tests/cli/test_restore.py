@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from pykbroker.config.broker import BrokerConfig
 from pykbroker.testing import Broker
 from tests.cli.conftest import Run
 
@@ -39,8 +38,8 @@ def test_a_node_of_a_quorum_restores_znodes_where_all_keep_them(
 ) -> None:
     asked = []
 
-    async def recover(_paths: Any, _world: Any, config: BrokerConfig) -> list[str]:
-        asked.append(config.text("zookeeper.connect"))
+    async def recover(_paths: Any, _world: Any, _config: Any, quorum: Any) -> list[str]:
+        asked.append(quorum.settings["zookeeper.connect"])
         return []
 
     monkeypatch.setattr("pykbroker.cli.recover.recover", recover)
