@@ -82,7 +82,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/log/compaction_pass.py",
-                "if header.is_control or self._decided.aborted_with(header):",
+                "if header.is_control or self._transactions.aborted_with(header):",
                 "if header.is_control:",
             ),
         ),
