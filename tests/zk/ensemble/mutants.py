@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from tests.simulation.planted.bug import Bug, Edit
 
-LEADER = "zk/ensemble/leader.py"
+ELECTION = "zk/ensemble/election.py"
+ELECTION_LINKS = "zk/ensemble/election_links.py"
 FOLLOWER = "zk/ensemble/follower.py"
-REPLICA = "zk/ensemble/replica.py"
+FORWARDED = "zk/ensemble/forwarded.py"
+IDENTITY = "zk/ensemble/identity.py"
+LEADER = "zk/ensemble/leader.py"
 QUORUM = "zk/ensemble/quorum.py"
+QUORUM_PEER = "zk/ensemble/quorum_peer.py"
+REPLICA = "zk/ensemble/replica.py"
+SERVERS = "zk/ensemble/servers.py"
 TERM = "zk/ensemble/term.py"
 
 
@@ -161,15 +167,171 @@ MUTANTS = (
     mutant(
         "votes-by-zxid-only",
         "The election prefers the longest log, whichever leader wrote it.",
-        "zk/ensemble/election.py",
+        ELECTION,
         "Vote(epoch, zxid, self.server_id)",
         "Vote(0, zxid, self.server_id)",
     ),
     mutant(
         "skips-acls-for-forwarded-writes",
         "Clients of followers can write everything.",
-        "zk/ensemble/forwarded.py",
+        FORWARDED,
         "cxid, auth_info)",
         "cxid, None)",
+    ),
+    mutant(
+        "votes-with-the-accepted-epoch",
+        "A server that accepted an epoch but never received its history wins elections and then cannot lead.",
+        QUORUM_PEER,
+        "election.start(replica.current_epoch,",
+        "election.start(replica.accepted_epoch,",
+    ),
+    mutant(
+        "elects-a-provisional-server-over-members",
+        "A provisional server with the latest history keeps winning elections although the full members are a majority.",
+        ELECTION,
+        "            and not has_member_majority(self.voters, self.voters, self.provisional)\n",
+        "",
+    ),
+    mutant(
+        "never-redials-after-a-failed-connect",
+        "After one failed connection attempt, a server never dials that peer's election port again.",
+        ELECTION_LINKS,
+        "            finally:\n                self._dialing.discard(server_id)\n",
+        "            finally:\n"
+        "                if stream is not None:\n"
+        "                    self._dialing.discard(server_id)\n",
+    ),
+    mutant(
+        "derives-the-epoch-from-the-last-follower",
+        "A leader ignores higher accepted epochs than that of the last follower to connect, and can reuse an epoch.",
+        LEADER,
+        "self.epoch = max(self.epoch, accepted_epoch + 1)",
+        "self.epoch = accepted_epoch + 1",
+    ),
+    mutant(
+        "confirms-sync-with-an-earlier-ping",
+        "A deposed leader completes a sync with replies to a ping that preceded it, so the next read is stale.",
+        LEADER,
+        "PendingSync(self._ping_id + 1, self.last_zxid, learner)",
+        "PendingSync(self._ping_id, self.last_zxid, learner)",
+    ),
+    mutant(
+        "admits-on-acknowledgements-from-before-the-join",
+        "A provisional server becomes a full member although a partitioned voter has acknowledged nothing since it joined.",
+        LEADER,
+        "min(acked_zxids) <= self._last_join_zxid",
+        "min(acked_zxids) < self._last_join_zxid",
+    ),
+    mutant(
+        "accepts-a-follower-with-the-leaders-id",
+        "A leader accepts a follower that has the leader's own server ID, and counts that ID twice to establish an epoch.",
+        LEADER,
+        "if server_id not in self._voters or server_id == self._server_id:",
+        "if server_id not in self._voters:",
+    ),
+    mutant(
+        "acknowledges-proposals-logged-during-a-flush",
+        "When a flush ends, a follower also acknowledges the later proposals that the flush did not cover.",
+        FOLLOWER,
+        "while self._unacknowledged and self._unacknowledged[0] <= zxid:",
+        "while self._unacknowledged and self._unacknowledged[0] <= self._last_zxid:",
+    ),
+    mutant(
+        "keeps-the-last-zxid-after-truncation",
+        "A follower acknowledges, but does not log, the proposals that it truncated and that the leader sends again.",
+        FOLLOWER,
+        "        self._last_zxid = packet.zxid\n        return [Truncate(packet.zxid)]",
+        "        return [Truncate(packet.zxid)]",
+    ),
+    mutant(
+        "requests-no-snapshot-after-divergence",
+        "A follower whose digest differs from the leader's reconnects forever without repairing its data.",
+        TERM,
+        "            replica.needs_snapshot = True\n",
+        "",
+    ),
+    mutant(
+        "renames-without-flushing-the-directory",
+        "A power cut restores the previous epoch file after the server has acknowledged the new epoch.",
+        REPLICA,
+        "self._path(name))\n        self._files.sync_directory(self._directory)\n\n    def _write_epoch",
+        "self._path(name))\n\n    def _write_epoch",
+    ),
+    mutant(
+        "removes-old-data-before-writing-the-snapshot",
+        "A crash or a full disk during the installation of a snapshot leaves a full member without any data.",
+        REPLICA,
+        '        self._replace(name, content, ".snapshot")\n'
+        "        snapshot_files, log_files = self._list_files()\n"
+        "        self._remove(other for _, other in (*log_files, *snapshot_files) if other != name)\n",
+        "        snapshot_files, log_files = self._list_files()\n"
+        "        self._remove(other for _, other in (*log_files, *snapshot_files) if other != name)\n"
+        '        self._replace(name, content, ".snapshot")\n',
+    ),
+    mutant(
+        "stays-a-member-after-the-voters-change",
+        "A server counts as a full member of a changed voter set, whose majorities can lack committed transactions.",
+        REPLICA,
+        "        is_member = is_member and self.stored_membership in (None, membership)\n",
+        "",
+    ),
+    Bug(
+        "caches-its-own-identity",
+        (),
+        "A server that learns its cluster ID after its first connection keeps accepting peers of other clusters.",
+        (
+            Edit(
+                IDENTITY,
+                "from typing import NamedTuple\n",
+                "from functools import cache\nfrom typing import NamedTuple\n",
+            ),
+            Edit(
+                IDENTITY,
+                "        self._own = own\n",
+                "        self._own = None if own is None else cache(own)\n",
+            ),
+        ),
+    ),
+    mutant(
+        "applies-forwarded-writes-of-expired-sessions",
+        "The leader applies a forwarded write that arrives after its session expired, which can leak an ephemeral znode.",
+        FORWARDED,
+        "        elif session_id not in database.sessions:\n            raise SessionExpired(None)\n",
+        "",
+    ),
+    mutant(
+        "reads-overtake-a-pending-sync",
+        "A read that a client sends right after a sync is processed before the sync completes, and can be stale.",
+        SERVERS,
+        "        elif not self._pending:\n",
+        "        elif all(each.op == Op.SYNC for each in self._pending):\n",
+    ),
+    mutant(
+        "does-not-schedule-expiry-of-forwarded-sessions",
+        "A session that was created through a follower never expires if the leader has no other expiry scheduled.",
+        FORWARDED,
+        "            database.expiry.session_came()\n",
+        "",
+    ),
+    mutant(
+        "keeps-the-old-owner-of-a-resumed-session",
+        "A client that resumes its session on another follower gets SessionMoved for every write.",
+        TERM,
+        "server.owners[effect.session_id] = effect.learner",
+        "server.owners.setdefault(effect.session_id, effect.learner)",
+    ),
+    mutant(
+        "records-epochs-without-the-disk-reserve",
+        "An ensemble whose disks are all full cannot elect a leader, so no client can delete data to free space.",
+        REPLICA,
+        "self.database.storage.write_with_reserve(len(content), self._replace, name, content)",
+        "self._replace(name, content)",
+    ),
+    mutant(
+        "treats-a-failed-epoch-write-as-a-network-error",
+        "A server that cannot write its epoch stays in elections, and can win them all while a healthy majority waits.",
+        TERM,
+        "            raise StorageError(error) from error\n",
+        "            raise ConnectionLoss(None, str(error)) from error\n",
     ),
 )
