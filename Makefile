@@ -102,7 +102,7 @@ compat-cluster: $(VENV)/.test
 DEATHS ?= 10
 deaths: CLIENTS = confluent-kafka,kafka-python,aiokafka,java,franz-go,kafkajs
 deaths: $(VENV)/.test
-	@$(BIN)/python -m pytest -q compat-tests/clients/test_deaths.py --nodes 3 --clients $(CLIENTS) --deaths $(DEATHS) $(ARGS)
+	@$(BIN)/python -m pytest -q compat-tests/clients/test_deaths.py --nodes 3 --clients $(CLIENTS) --leader-kills $(DEATHS) $(ARGS)
 
 # Fuzz the parsers with malformed frames of every message and version: make fuzz ARGS="--seconds 600"
 fuzz: $(VENV)/.test

@@ -1,22 +1,12 @@
-"""The broker that the suite asks: a fresh pykbroker, one that runs already, or Apache Kafka as the
-reference.
+"""Options and fixtures that select and start the broker under test. README.md describes the options.
 
-    pytest compat-tests                              a pykbroker of our own, stopped at the end
-    pytest compat-tests --emulate 3.9                a pykbroker that emulates this release of Apache Kafka
-    pytest compat-tests --bootstrap HOST:PORT        whatever answers there; restarts are skipped (`pykbroker conformance`)
-    pytest compat-tests --start 'COMMAND {port}'     any broker, started by this command, and again when it dies
-    pytest compat-tests --reference [4.4.0]          Apache Kafka, started for the run
-    pytest compat-tests --peer tansu                 another broker of brokers/, started for the run
-    pytest compat-tests --nodes 3 [--reference ...]  a cluster of three pykbrokers or of three Apache Kafkas
-
-What we start has the settings of reference/observable.properties, under which all cases can be observed.
-
-One broker serves a whole run (one each per pytest-xdist worker), so every test makes its own topic and
-group names. When a test fails, the tail of the broker's log stands in its report.
+Brokers that the suite configures itself use reference/observable.properties. Each pytest-xdist worker shares one broker
+among all its tests, so every test uses unique topic and group names.
 """
 
 from __future__ import annotations
 
+import argparse
 import itertools
 import os
 import socket
@@ -37,6 +27,7 @@ from pykbroker_conformance.frame.entrance import entrance_by  # noqa: E402
 from pykbroker_conformance.frame.housekeeping import clean_up, ensure_scram_users  # noqa: E402
 from pykbroker_conformance.frame.lifeline import Lifeline  # noqa: E402
 from pykbroker_conformance.frame.plugin import SUBJECT  # noqa: E402
+from pykbroker_conformance.frame.report.results import CANNOT_RESTART  # noqa: E402
 from pykbroker_conformance.frame.subject import Account, Subject, read_credentials  # noqa: E402
 from pykbroker_conformance.harness.cluster import Cluster, PykbrokerCluster  # noqa: E402
 from pykbroker_conformance.harness.given_process import GivenProcess, check_starts  # noqa: E402
@@ -52,33 +43,34 @@ from pykbroker_conformance.reference.kafka import NEWEST, VERSIONS, ApacheKafka 
 
 Broker = BrokerProcess | Cluster | ForeignBroker
 
-# What pykbroker is given of observable.properties. Its addresses and certificates are made for the run.
-PYKBROKER_PARTS = ("time", "size", "validation", "classes", "security")
-MADE_FOR_THE_RUN = ("listeners", "ssl.")
+# pykbroker gets these sections of observable.properties. Its listeners and certificates are generated per run.
+PYKBROKER_SECTIONS = ("time", "size", "validation", "classes", "security")
+GENERATED_SETTINGS = ("listeners", "ssl.")
 OTHER_BROKERS = ("--bootstrap", "--start", "--reference", "--peer")
-OURS = (PykbrokerProcess, PykbrokerCluster, ApacheKafka, KafkaCluster)
-"""Brokers that are started with all listeners and users."""
+OBSERVABLE_BROKERS = (PykbrokerProcess, PykbrokerCluster, ApacheKafka, KafkaCluster)
+"""The brokers that the suite starts with all listeners and users."""
 
-# Warnings of the client libraries themselves, each with its reason; everything else stays an error.
+# Warnings that client libraries cause. All other warnings remain errors.
 LIBRARY_WARNINGS = [
-    "ignore:(read|open)_text is deprecated:DeprecationWarning",  # kafka-python loads its schemas so, on Python 3.11
-    # kafka-python drops the socket of a connection that was refused, while a broker is away, without closing it.
+    "ignore:(read|open)_text is deprecated:DeprecationWarning",  # kafka-python on Python 3.11
+    # kafka-python does not close the socket of a refused connection.
     "ignore:Exception ignored in. <socket.socket:pytest.PytestUnraisableExceptionWarning",
 ]
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     group = parser.getgroup("broker under test")
-    group.addoption("--bootstrap", metavar="HOST:PORT", help="a broker that runs already")
+    group.addoption("--bootstrap", metavar="HOST:PORT", help="test a running broker")
     group.addoption(
-        "--command-config", metavar="FILE", help="client settings, if --bootstrap wants TLS or a login"
+        "--command-config", metavar="FILE", help="client settings, if --bootstrap requires TLS or SASL"
     )
-    if not pluginmanager.has_plugin(str(HERE.parent / "conftest.py")):  # a checkout has it for all tests
+    # In a checkout, the root conftest.py adds this option.
+    if not pluginmanager.has_plugin(str(HERE.parent / "conftest.py")):
         group.addoption("--case-versions", choices=("all", "some"), default="all")
     group.addoption(
         "--start",
         metavar="COMMAND",
-        help="starts the broker: {port} stands for its port, {data} for a folder that outlives restarts",
+        help="start the broker with this command; {port} is its port, {data} a directory kept across restarts",
     )
     group.addoption(
         "--reference",
@@ -88,25 +80,26 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         help=f"start Apache Kafka ({', '.join(VERSIONS)})",
     )
     group.addoption(
-        "--emulate", metavar="VERSION", help="let pykbroker emulate this Kafka release, such as 3.9"
+        "--emulate", metavar="VERSION", help="make pykbroker emulate this Kafka release, such as 3.9"
     )
-    group.addoption("--peer", choices=sorted(PEERS), help="start another broker")
+    group.addoption("--peer", choices=sorted(PEERS), help="start another Kafka-compatible broker")
     group.addoption(
-        "--nodes", type=int, default=1, help="so many brokers as a cluster: pykbroker, or the reference"
+        "--nodes", type=int, default=1, help="number of pykbroker or --reference brokers in the cluster"
     )
     group.addoption(
         "--clients",
         default="python",
         metavar="python|all|NAME,NAME",
-        help="client libraries for the scenarios in clients/; those that are not Python's are built at need",
+        help="client libraries for the scenarios in clients/; non-Python clients are built on first use",
     )
     group.addoption(
-        "--deaths",
+        "--leader-kills",
         type=int,
         default=1,
         metavar="N",
-        help="leaders that die under clients, one after the other; with --nodes 3",
+        help="number of leaders to kill in turn while clients run; requires --nodes 3",
     )
+    group.addoption("--deaths", dest="leader_kills", type=int, default=1, help=argparse.SUPPRESS)
     plugin.add_options(group)
     haste.add_options(group)
 
@@ -115,12 +108,12 @@ def pytest_configure(config: pytest.Config) -> None:
     serve_former_names()
     config.pluginmanager.register(plugin, "conformance")
     haste.configure(config)
-    is_first = not hasattr(config, "workerinput") and not config.getoption("collectonly")
-    given = config.getoption("--bootstrap")
-    if given:
-        config.option.bootstrap = address = whole_address(given)
-        if is_first:
-            check_answers(address)
+    is_main_process = not hasattr(config, "workerinput") and not config.getoption("collectonly")
+    value = config.getoption("--bootstrap")
+    if value:
+        config.option.bootstrap = address = normalize_address(value)
+        if is_main_process:
+            check_reachable(address)
             reporter = config.pluginmanager.get_plugin("conformance-reporter")
             config.pluginmanager.register(Lifeline(address, reporter), "conformance-lifeline")
     if config.getoption("--emulate") and any(map(config.getoption, OTHER_BROKERS)):
@@ -128,55 +121,53 @@ def pytest_configure(config: pytest.Config) -> None:
     command = config.getoption("--start")
     if (
         command
-        and is_first
-        and (trouble := check_starts(command, lambda address: Subject(address).describe()))
+        and is_main_process
+        and (problem := check_starts(command, lambda address: Subject(address).describe()))
     ):
-        raise pytest.UsageError(trouble)
+        raise pytest.UsageError(problem)
     if config.getoption("--credentials"):
-        credentials_of(config.getoption("--credentials"))
+        load_credentials(config.getoption("--credentials"))
     try:
         drivers.chosen(config.getoption("--clients"))
     except ValueError as error:
         raise pytest.UsageError(f"--clients: {error}") from None
     if config.getoption("--known-failures"):
-        known_failures_of(config.getoption("--known-failures"))
+        load_known_failures(config.getoption("--known-failures"))
 
 
-def known_failures_of(given: str) -> dict[str, str]:
-    """Raises: UsageError."""
+def load_known_failures(value: str) -> dict[str, str]:
     try:
-        return known_failures.read(Path(given))
+        return known_failures.read(Path(value))
     except (OSError, ValueError) as error:
-        raise pytest.UsageError(f"--known-failures {given}: {error}") from None
+        raise pytest.UsageError(f"--known-failures {value}: {error}") from None
 
 
-def credentials_of(given: str) -> tuple[dict[str, Account], str | None]:
-    """What `read_credentials` finds there. Raises: UsageError."""
+def load_credentials(value: str) -> tuple[dict[str, Account], str | None]:
     try:
-        return read_credentials(Path(given))
+        return read_credentials(Path(value))
     except (OSError, ValueError) as error:
-        raise pytest.UsageError(f"--credentials {given}: {error}") from None
+        raise pytest.UsageError(f"--credentials {value}: {error}") from None
 
 
-def whole_address(given: str) -> str:
-    """HOST:PORT of the first address; a port alone is one of this machine. Raises: UsageError."""
-    first = given.split(",")[0].strip()
+def normalize_address(value: str) -> str:
+    """Return the first address of a bootstrap list as HOST:PORT. The host defaults to 127.0.0.1."""
+    first = value.split(",")[0].strip()
     host, _, port = first.rpartition(":")
     if not port.isdecimal() or not 0 < int(port) < 65536:
-        raise pytest.UsageError(f"--bootstrap {given}: not HOST:PORT, such as localhost:9092")
+        raise pytest.UsageError(f"--bootstrap {value}: not HOST:PORT, such as localhost:9092")
     return f"{host or '127.0.0.1'}:{port}"
 
 
-def check_answers(address: str) -> None:
-    """Once, and not in each of ten thousand checks. Raises: UsageError."""
+def check_reachable(address: str) -> None:
+    """Report an unreachable broker once, instead of failing every check."""
     host, _, port = address.rpartition(":")
     try:
-        socket.create_connection((host.strip("[]"), int(port)), PATIENCE_S).close()
+        socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
     except OSError as error:
-        raise pytest.UsageError(f"--bootstrap {address}: no broker answers there: {error}") from None
+        raise pytest.UsageError(f"--bootstrap {address}: cannot connect to the broker: {error}") from None
 
 
-PATIENCE_S = 10.0
+CONNECT_TIMEOUT_S = 10.0
 
 _broker: Broker | None = None
 
@@ -198,20 +189,20 @@ def _make_broker(config: pytest.Config, work_dir: Path) -> Broker:
     if nodes > 1:
         return PykbrokerCluster(work_dir, pykbroker_settings() | emulation, nodes, observable.PROTOCOLS)
     return PykbrokerProcess(
-        work_dir, pykbroker_settings("one broker") | emulation, protocols=observable.PROTOCOLS
+        work_dir, pykbroker_settings("single broker") | emulation, protocols=observable.PROTOCOLS
     )
 
 
-def pykbroker_settings(*further_parts: str) -> dict[str, str]:
-    found = observable.settings(*PYKBROKER_PARTS, *further_parts).items()
-    return {name: value for name, value in found if not name.startswith(MADE_FOR_THE_RUN)}
+def pykbroker_settings(*extra_sections: str) -> dict[str, str]:
+    settings = observable.settings(*PYKBROKER_SECTIONS, *extra_sections).items()
+    return {name: value for name, value in settings if not name.startswith(GENERATED_SETTINGS)}
 
 
 @pytest.fixture(scope="session")
 def running_broker(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Broker]:
-    """The broker of this run. Tests take `broker`, which also starts it again after a test that left it down."""
+    """Start the broker for the session. Tests use `broker`, which restarts it if an earlier test left it stopped."""
     global _broker
     broker = _make_broker(request.config, tmp_path_factory.mktemp("broker"))
     broker.start()
@@ -224,54 +215,54 @@ def running_broker(
 @pytest.fixture(scope="session")
 def running_subject(request: pytest.FixtureRequest, running_broker: Broker) -> Iterator[Subject]:
     config = request.config
-    made = Subject(running_broker.bootstrap, running_broker.name, given_line=config.getoption("--line"))
-    made.broker_version = running_broker.version
-    made.started_by = config.getoption("--start")
+    subject = Subject(running_broker.bootstrap, running_broker.name, given_line=config.getoption("--line"))
+    subject.broker_version = running_broker.version
+    subject.started_by = config.getoption("--start")
     if isinstance(running_broker, GuardedBroker):
-        made.entrance = entrance_by(config.getoption("--command-config"))
+        subject.entrance = entrance_by(config.getoption("--command-config"))
     credentials = config.getoption("--credentials")
-    if isinstance(running_broker, OURS):
+    if isinstance(running_broker, OBSERVABLE_BROKERS):
         credentials = credentials or observable.CREDENTIALS
     if credentials:
-        made.accounts, made.ca_file = credentials_of(credentials)
-    if isinstance(running_broker, OURS):
-        made.listeners |= running_broker.listeners
-        made.ca_file = str(running_broker.ca_file)
-    made.listeners |= dict(given.split("=", 1) for given in config.getoption("--listener"))
-    ensure_scram_users(made)
-    config.stash[SUBJECT] = made
-    made.describe()
-    yield made
+        subject.accounts, subject.ca_file = load_credentials(credentials)
+    if isinstance(running_broker, OBSERVABLE_BROKERS):
+        subject.listeners |= running_broker.listeners
+        subject.ca_file = str(running_broker.ca_file)
+    subject.listeners |= dict(value.split("=", 1) for value in config.getoption("--listener"))
+    ensure_scram_users(subject)
+    config.stash[SUBJECT] = subject
+    subject.describe()
+    yield subject
     if isinstance(running_broker, ForeignBroker):
-        clean_up(made)
+        clean_up(subject)
 
 
 @pytest.fixture
 def subject(running_subject: Subject, broker: Broker) -> Subject:
-    """The facts of the broker under test, which is up."""
+    """Return the description of the broker under test, and make sure that the broker is running."""
     return running_subject
 
 
 @pytest.fixture
 def broker(running_broker: Broker, pytestconfig: pytest.Config) -> Broker:
-    """The broker under test: `bootstrap`; with `owned` also `restart()`, `stop()`, `kill9()`, `start()`."""
+    """Return the running broker. If it is `owned`, a test can stop, kill and restart it."""
     subject = pytestconfig.stash.get(SUBJECT, None)
     if isinstance(running_broker, BrokerProcess) and not running_broker.running:
         running_broker.start()
         if subject is not None:
             subject.moved(running_broker.bootstrap)
     if subject is not None and subject.bootstrap != running_broker.bootstrap:
-        subject.moved(running_broker.bootstrap)  # a test started it again, and it took another port
+        subject.moved(running_broker.bootstrap)  # A test restarted it on another port.
     return running_broker
 
 
 @pytest.fixture
 def own_broker(broker: Broker) -> BrokerProcess:
-    """The broker, for tests that stop or kill it."""
+    """Return the broker for a test that stops or kills it."""
     if isinstance(broker, Cluster):
-        pytest.skip("asked of a single broker; clients/test_deaths.py ends those of a cluster")
+        pytest.skip("requires a single broker; clients/test_deaths.py kills the brokers of a cluster")
     if not isinstance(broker, BrokerProcess):
-        pytest.skip("a broker given as an address is not ours to stop")
+        pytest.skip(CANNOT_RESTART)
     return broker
 
 
@@ -280,26 +271,26 @@ _numbers = itertools.count(1)
 
 @pytest.fixture
 def fresh_name() -> Callable[[str], str]:
-    """Names for topics and groups that no other test, worker or run uses."""
-    return lambda what: f"{what}-{os.getpid()}-{os.urandom(3).hex()}-{next(_numbers)}"
+    """Return a function that generates topic and group names, unique across tests, workers and runs."""
+    return lambda prefix: f"{prefix}-{os.getpid()}-{os.urandom(3).hex()}-{next(_numbers)}"
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for module in {item.getparent(pytest.Module) for item in items}:  # not each of ten thousand checks
+    for module in {item.getparent(pytest.Module) for item in items}:  # Marking each check would be slow.
         if module is not None and HERE in module.path.parents:
             for warning in LIBRARY_WARNINGS:
                 module.add_marker(pytest.mark.filterwarnings(warning))
-    # Tests of other folders come first, lest the broker be idle beside them. Then come restarts: later it has thousands of
-    # topics, and Kafka takes half a minute to start with them.
+    # Tests from other directories run first, so that the broker is not idle meanwhile. Restart tests run next: later the
+    # broker has thousands of topics, with which Kafka takes half a minute to start.
     items.sort(
         key=lambda item: (HERE in item.path.parents, "own_broker" not in getattr(item, "fixturenames", ()))
     )
     others = [config.getoption(option) for option in OTHER_BROKERS]
-    given = config.getoption("--known-failures")
-    if given or not any(others):
-        known_failures.mark(items, known_failures_of(given or str(HERE / "known_failures.txt")))
+    value = config.getoption("--known-failures")
+    if value or not any(others):
+        known_failures.mark(items, load_known_failures(value or str(HERE / "known_failures.txt")))
         if config.getoption("--emulate"):
-            known_failures.mark(items, known_failures_of(str(HERE / "known_failures_emulated.txt")))
+            known_failures.mark(items, load_known_failures(str(HERE / "known_failures_emulated.txt")))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -308,14 +299,17 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if report.failed and _broker is not None and not isinstance(_broker, ForeignBroker):
         report.sections.append((f"log of {_broker.name} at {_broker.bootstrap}", _broker.log()))
         if isinstance(_broker, BrokerProcess) and "own_broker" not in getattr(item, "fixturenames", ()):
-            report.broker_ended = how_it_ended(_broker)  # the plugin of the reports looks there
+            report.broker_ended = describe_exit(_broker)  # Read by frame/plugin.py.
     return report
 
 
-def how_it_ended(broker: BrokerProcess) -> str:
-    """Empty if it is well. One of somebody else's that hangs is ended: the next check finds a fresh one."""
+def describe_exit(broker: BrokerProcess) -> str:
+    """Describe how the broker exited, or return "" if it is healthy.
+
+    A hung third-party broker is killed, so that the next check restarts it.
+    """
     is_foreign = isinstance(broker, (GivenProcess, *PEERS.values()))
     if is_foreign and broker.running and not broker.answers() and not broker.ends(within_s=1.0):
         broker.kill9()
-        return "it hangs: it answers nobody any more"
+        return "the broker hung and was killed"
     return broker.end

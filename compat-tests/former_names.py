@@ -1,7 +1,7 @@
-"""Cases that others have written import the suite's packages by the names that these had before they became one.
+"""Import aliases for third-party cases that use the suite's former top-level package names.
 
-`from conformance import Kafka, case` gives the very modules of `pykbroker_conformance.frame`. These names are looked for
-last of all: whoever has a package `clients` of his own gets that.
+`from conformance import Kafka, case` imports `pykbroker_conformance.frame`. The finder runs last, so a user's own
+package, such as `clients`, takes precedence.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ FORMER = {
 }
 
 
-class SameModule(Loader):
-    """Gives a module that is there under its present name."""
+class AliasLoader(Loader):
+    """A loader that returns an already imported module."""
 
     def __init__(self, module: ModuleType) -> None:
         self._module, self._spec = module, module.__spec__
@@ -29,10 +29,10 @@ class SameModule(Loader):
         return self._module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._spec  # the import has just put the former name there
+        module.__spec__ = self._spec  # The import system overwrote it with the alias.
 
 
-class FormerNames(MetaPathFinder):
+class AliasFinder(MetaPathFinder):
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
@@ -40,9 +40,9 @@ class FormerNames(MetaPathFinder):
         if package not in FORMER:
             return None
         module = import_module(f"pykbroker_conformance.{FORMER[package]}{dot}{rest}")
-        return ModuleSpec(name, SameModule(module), is_package=hasattr(module, "__path__"))
+        return ModuleSpec(name, AliasLoader(module), is_package=hasattr(module, "__path__"))
 
 
 def serve_former_names() -> None:
-    if not any(isinstance(finder, FormerNames) for finder in sys.meta_path):
-        sys.meta_path.append(FormerNames())
+    if not any(isinstance(finder, AliasFinder) for finder in sys.meta_path):
+        sys.meta_path.append(AliasFinder())

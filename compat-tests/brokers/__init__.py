@@ -1,8 +1,4 @@
-"""Peers: other brokers that the conformance suite can start and ask, beside pykbroker and Apache Kafka.
-
-Each is a small BrokerProcess: how it is got, how it is started on a free loopback port, which version it is. What they need
-is fetched at first use (harness/fetched.py), in pinned versions.
-"""
+"""Other Kafka-compatible brokers that `--peer` can start. Each is downloaded in a pinned version on first use."""
 
 from __future__ import annotations
 

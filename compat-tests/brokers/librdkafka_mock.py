@@ -1,8 +1,6 @@
-"""librdkafka's mock cluster, which lives in a client process: `test.mock.num.brokers`.
+"""librdkafka's mock cluster (`test.mock.num.brokers`), which runs inside a client process.
 
-The mock takes its port itself. Run as a program, this module holds one open and prints its address:
-
-    python compat-tests/brokers/librdkafka_mock.py
+Run as a script, this module starts a mock and prints the address that it chose.
 """
 
 from __future__ import annotations
@@ -20,31 +18,29 @@ from pykbroker_conformance.harness.process import BrokerProcess
 
 
 class LibrdkafkaMock(BrokerProcess):
-    """One broker in a process of its own; its address is another after a restart."""
+    """A mock broker. Its port changes on restart."""
 
     name = "librdkafka-mock"
 
     @property
     def version(self) -> str:
-        """Of librdkafka."""
         from confluent_kafka import libversion
 
         return str(libversion()[0])
 
     def command(self) -> list[str]:
-        """Raises: Unavailable."""
         if importlib.util.find_spec("confluent_kafka") is None:
             raise Unavailable("confluent-kafka is not installed")
         return [sys.executable, str(Path(__file__))]
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
         self.bootstrap = ""
-        self._from = self.log_path.stat().st_size if self.log_path.exists() else 0
+        self._log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
         return super()._launch(log)
 
     def _answers(self) -> bool:
         with open(self.log_path, "rb") as file:
-            file.seek(self._from)
+            file.seek(self._log_start)
             found = re.search(rb"^(127\.0\.0\.1:\d+)\n", file.read(), re.M)
         if found:
             self.bootstrap = found.group(1).decode()
@@ -52,7 +48,6 @@ class LibrdkafkaMock(BrokerProcess):
 
 
 def main() -> None:
-    """Holds a mock open until SIGTERM."""
     from confluent_kafka import Producer
 
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})

@@ -1,4 +1,4 @@
-"""noida-db: one binary that plays several data stores for development; here, its Kafka alone."""
+"""noida-db, a development server that emulates several data stores, with only Kafka enabled."""
 
 from __future__ import annotations
 
@@ -9,13 +9,10 @@ VERSION = "0.2.3"
 
 
 class Noida(BrokerProcess):
-    """One broker; it keeps its data in the work folder."""
-
     name = "noida-db"
     version = VERSION
 
     def command(self) -> list[str]:
-        """Raises: Unavailable."""
         self.bootstrap = self.bootstrap or f"127.0.0.1:{free_port()}"
         binary = wheels(f"noida-db=={VERSION}") / "noida_db" / "noida-db"
         port = self.bootstrap.rpartition(":")[2]

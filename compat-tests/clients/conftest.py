@@ -1,4 +1,4 @@
-"""`driver`: each scenario runs once per client library that `--clients` names."""
+"""Fixtures for the client scenarios. `driver` runs a scenario once per library in `--clients`."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from pykbroker_conformance.harness.process import BrokerProcess, ForeignBroker, 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "driver" not in metafunc.fixturenames:
         return
-    named = [marker.args[0] for marker in metafunc.definition.iter_markers("parametrize")]
-    if "driver" not in named:
+    parametrized = [marker.args[0] for marker in metafunc.definition.iter_markers("parametrize")]
+    if "driver" not in parametrized:
         names = drivers.chosen(metafunc.config.getoption("--clients"))
         metafunc.parametrize("driver", names, indirect=True)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Build what the run needs before its first test: a test's time is limited. A failure is told by the tests."""
+    """Build the client programs now, outside the test timeouts. The tests report a failed build."""
     if session.config.getoption("collectonly"):
         return
-    wanted = {item.callspec.params.get("driver") for item in session.items if hasattr(item, "callspec")}
-    for name in wanted & PROGRAMS.keys():
+    names = {item.callspec.params.get("driver") for item in session.items if hasattr(item, "callspec")}
+    for name in names & PROGRAMS.keys():
         try:
             building.command(*PROGRAMS[name])
         except Unavailable:
@@ -39,28 +39,27 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _no_program_is_left() -> Iterator[None]:
+def _close_programs() -> Iterator[None]:
     yield
     close_all()
 
 
 @pytest.fixture(autouse=True)
-def _anybody_may_ask(broker: BrokerProcess | ForeignBroker) -> None:
+def _require_plaintext(broker: BrokerProcess | ForeignBroker) -> None:
     if isinstance(broker, GuardedBroker):
-        raise NotObservable("scenarios of clients need a listener without TLS and login")
+        raise NotObservable("client scenarios require a PLAINTEXT listener")
 
 
 @pytest.fixture(scope="session")
 def client_names(request: pytest.FixtureRequest) -> Sequence[str]:
-    """All libraries of this run."""
     return drivers.chosen(request.config.getoption("--clients"))
 
 
 @pytest.fixture
 def driver(request: pytest.FixtureRequest, broker: BrokerProcess | ForeignBroker) -> Iterator[Driver]:
-    made = drivers.make(request.param, broker.bootstrap)
-    yield made
-    made.close()
+    instance = drivers.make(request.param, broker.bootstrap)
+    yield instance
+    instance.close()
 
 
 @pytest.fixture
@@ -70,10 +69,9 @@ def make_topic(driver: Driver, fresh_name: Callable[[str], str], subject: Subjec
 
 @pytest.fixture
 def dropped_sockets_are_collected(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
-    """kafka-python leaves the sockets of refused connections to the garbage collector, and logs the errors.
+    """Collect the sockets of refused connections that kafka-python leaks.
 
-    The log keeps the errors, those their frames, and these the sockets, until the next test: collected there they were
-    warned of where no such warning is expected (LIBRARY_WARNINGS).
+    Captured log records keep them alive until the next test, where their ResourceWarning would not be filtered.
     """
     yield
     caplog.get_records("call").clear()

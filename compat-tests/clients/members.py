@@ -1,8 +1,7 @@
-"""Members of a consumer group as threads, and the waiting for what they reach together.
+"""Consumer group members that run in threads.
 
-Each member runs its client's ordinary loop: poll, commit, and only then report the records as taken. So
-every record counts for exactly one member even while partitions move: what was polled but not committed
-when a partition is revoked is forgotten here and read again by its next owner.
+Each member polls, commits, and only then counts the records as processed. Uncommitted records of a revoked partition
+are dropped and read again by its next owner, so every record counts for exactly one member.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from pykbroker_conformance.clients.drivers.base import Driver, Received
 
 @dataclass
 class Member:
-    """One member's state, shared between its thread and the test under the group's condition."""
+    """A member's state, shared between its thread and the test under the group's condition."""
 
     group: str
     topic: str
@@ -34,7 +33,7 @@ class Member:
     _pending: dict[int, list[Received]] = field(default_factory=dict)
 
     def polled(self, records: Iterable[Received]) -> None:
-        """Records came: they are seen, and taken once their commit succeeded."""
+        """Add records to `seen`. They count as processed after their commit."""
         with self.changed:
             for record in records:
                 self.seen.append(record)
@@ -65,8 +64,6 @@ class Member:
 
 
 class Group:
-    """The members of one consumer group, all of one client library."""
-
     def __init__(self, driver: Driver, group: str, topic: str, assignor: str = "range") -> None:
         self.driver, self.group, self.topic, self.assignor = driver, group, topic, assignor
         self.changed = threading.Condition()
@@ -89,16 +86,13 @@ class Group:
                 self.changed.notify_all()
 
     def leave(self, member: Member, timeout_s: float = 20.0) -> None:
-        """The member leaves the group in order.
-
-        Raises: what ended its thread.
-        """
+        """Make the member leave cleanly, and re-raise any error from its thread."""
         self.members.remove(member)
         self.left.append(member)
         member.leaving.set()
         assert member.thread is not None
         member.thread.join(timeout_s)
-        assert not member.thread.is_alive(), "the member does not leave"
+        assert not member.thread.is_alive(), f"the member did not leave within {timeout_s:.0f} s"
         if member.error:
             raise member.error
 
@@ -115,14 +109,11 @@ class Group:
         if exc_type is None:
             self.close()
             return
-        for member in self.members:  # the test failed already: no second error on top
+        for member in self.members:  # The test has already failed, so raise no second error.
             member.leaving.set()
 
     def wait(self, what: str, reached: Callable[[], bool], timeout_s: float = 20.0) -> None:
-        """Wait until `reached()`; it runs under the group's condition.
-
-        Raises: AssertionError that shows what each member has; or the error of a member.
-        """
+        """Wait until `reached()`, which runs under the group's condition. Re-raise any member's error."""
         deadline = time.monotonic() + timeout_s
         with self.changed:
             while not reached():
@@ -130,38 +121,38 @@ class Group:
                     if member.error:
                         raise member.error
                 left_s = deadline - time.monotonic()
-                assert left_s > 0, f"no {what} in {timeout_s:.0f} s: {self.describe()}"
+                assert left_s > 0, f"timed out after {timeout_s:.0f} s waiting for {what}: {self.describe()}"
                 self.changed.wait(left_s)
 
     def describe(self) -> str:
-        return "; ".join(f"holds {sorted(m.assigned)}, took {len(m.taken)}" for m in self.members)
+        return "; ".join(f"assigned {sorted(m.assigned)}, processed {len(m.taken)}" for m in self.members)
 
     def wait_shares(self, *shares: int) -> None:
-        """Until the members hold this many partitions each (in any order), no partition twice."""
+        """Wait until the members own these numbers of partitions, in any order and without overlap."""
 
         def reached() -> bool:
             held = [partition for member in self.members for partition in member.assigned]
             counts = sorted(len(member.assigned) for member in self.members)
             return counts == sorted(shares) and len(set(held)) == len(held)
 
-        self.wait(f"split into {shares}", reached)
+        self.wait(f"assignments of sizes {shares}", reached)
 
     def taken(self) -> list[Received]:
         return [record for member in self.members + self.left for record in member.taken]
 
     def seen(self) -> list[Received]:
-        """Also what was committed without the member hearing of it, and what it reads again."""
+        """Return all polled records, including repeats and those whose commit response was lost."""
         return [record for member in self.members + self.left for record in member.seen]
 
     def wait_taken(self, count: int) -> None:
-        self.wait(f"{count} records taken", lambda: len(self.taken()) >= count)
+        self.wait(f"{count} processed records", lambda: len(self.taken()) >= count)
 
     def assert_each_exactly_once(self, expected: Iterable[tuple[int, int]]) -> None:
-        """Every (partition, offset) went to one member, once."""
+        """Assert that exactly one member processed each (partition, offset), once."""
         counts = Counter((record.partition, record.offset) for record in self.taken())
-        wanted = set(expected)
-        twice = sorted(where for where, count in counts.items() if count > 1)
-        assert not twice, f"taken more than once: {twice[:10]} ({len(twice)} in all)"
-        missing = sorted(wanted - counts.keys())
-        assert not missing, f"never taken: {missing[:10]} ({len(missing)} in all)"
-        assert counts.keys() == wanted, sorted(counts.keys() - wanted)[:10]
+        expected_set = set(expected)
+        duplicates = sorted(position for position, count in counts.items() if count > 1)
+        assert not duplicates, f"processed more than once: {duplicates[:10]} ({len(duplicates)} in total)"
+        missing = sorted(expected_set - counts.keys())
+        assert not missing, f"never processed: {missing[:10]} ({len(missing)} in total)"
+        assert counts.keys() == expected_set, sorted(counts.keys() - expected_set)[:10]

@@ -1,4 +1,4 @@
-"""Committed offsets, as a client sees them sooner or later."""
+"""A helper that waits for committed offsets."""
 
 from __future__ import annotations
 
@@ -9,20 +9,19 @@ from pykbroker_conformance.clients.drivers.base import BrokerError, Driver
 COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR = 14, 16
 
 
-def committed_at_last(driver: Driver, group: str, topic: str, wanted: dict[int, int | None]) -> None:
-    """The committed offsets are these, at the latest in 15 s.
+def committed_at_last(driver: Driver, group: str, topic: str, expected: dict[int, int | None]) -> None:
+    """Wait up to 15 s until the client sees these committed offsets.
 
-    A coordinator that still loads its partition says so, but not every client asks again: librdkafka hands the error up,
-    aiokafka takes it for "no offset". And kafka-python does not wait for the end of a transaction that was just committed,
-    which is on its way to the coordinator of the group.
+    Not every client retries while the coordinator loads: librdkafka raises the error, and aiokafka reports no offset.
+    kafka-python also does not wait for a just-committed transaction to reach the group coordinator.
     """
     deadline = time.monotonic() + 15
-    found: object = None
-    while found != wanted:
-        assert time.monotonic() < deadline, found
+    actual: object = None
+    while actual != expected:
+        assert time.monotonic() < deadline, actual
         try:
-            found = driver.committed(group, topic, list(wanted))
+            actual = driver.committed(group, topic, list(expected))
         except BrokerError as error:
             if error.code not in (COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR):
                 raise
-            found = error
+            actual = error

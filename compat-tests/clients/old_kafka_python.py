@@ -1,9 +1,9 @@
-"""What a program of 2016 did with kafka-python, as a process of its own: the old library stands on its PYTHONPATH.
+"""A script that exercises an old kafka-python release from its PYTHONPATH, and prints the results as JSON.
 
     python old_kafka_python.py HOST:PORT TOPIC GROUP API_VERSION COUNT
 
-Produces COUNT messages in each codec, reads them, commits, reads on from there, and joins a group if the version has any.
-Prints what it saw as one line of JSON. API_VERSION: 0.8.2, 0.9, 0.10, 0.10.1: the brokers that it believes to talk to.
+It produces COUNT messages per codec, reads them, commits, and resumes as a group member if the version has groups.
+API_VERSION is the broker version that the client assumes: 0.8.2, 0.9, 0.10 or 0.10.1.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import sys
 import time
 from typing import Any
 
-# The six that it carries hooks into imports in a way that Python has given up.
+# The vendored six uses an import hook that Python 3.12 removed.
 if sys.version_info >= (3, 12):
     import six
 
@@ -23,28 +23,28 @@ if sys.version_info >= (3, 12):
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 CODECS = (None, "gzip", "snappy", "lz4")
-PATIENCE_S = 20
+TIMEOUT_S = 20
 
 
-def produce(how: dict[str, Any], topic: str, count: int) -> list[int]:
+def produce(config: dict[str, Any], topic: str, count: int) -> list[int]:
     offsets = []
     for codec in CODECS:
-        producer = KafkaProducer(compression_type=codec, linger_ms=50, acks="all", **how)
+        producer = KafkaProducer(compression_type=codec, linger_ms=50, acks="all", **config)
         name = str(codec).encode()
         sent = [
             producer.send(topic, b"%s %d" % (name, i) + b"v" * 100, key=name, partition=0)
             for i in range(count)
         ]
         sent.append(producer.send(topic, None, key=name, partition=0))
-        offsets += [each.get(timeout=PATIENCE_S).offset for each in sent]
+        offsets += [each.get(timeout=TIMEOUT_S).offset for each in sent]
         producer.close()
     return offsets
 
 
 def read(consumer: Any, count: int) -> list[tuple[int, int | None, str, str | None]]:
-    """(offset, timestamp, key, value)"""
+    """Return (offset, timestamp, key, value) of each record."""
     found: list[Any] = []
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while len(found) < count and time.monotonic() < deadline:
         for records in consumer.poll(timeout_ms=200).values():
             found += records
@@ -55,10 +55,10 @@ def read(consumer: Any, count: int) -> list[tuple[int, int | None, str, str | No
 
 def main(bootstrap: str, topic: str, group: str, version: str, count: str) -> dict[str, Any]:
     api_version = tuple(map(int, version.split(".")))
-    how = {"bootstrap_servers": bootstrap, "api_version": api_version}
-    offsets = produce(how, topic, int(count))
+    config = {"bootstrap_servers": bootstrap, "api_version": api_version}
+    offsets = produce(config, topic, int(count))
     partition = TopicPartition(topic, 0)
-    options = {"auto_offset_reset": "earliest", "enable_auto_commit": False, **how}
+    options = {"auto_offset_reset": "earliest", "enable_auto_commit": False, **config}
     seen: dict[str, Any] = {"offsets": offsets}
     consumer = KafkaConsumer(group_id=group, **options)
     consumer.assign([partition])

@@ -1,4 +1,4 @@
-"""Old releases of kafka-python, each in a folder of its own, where a process finds it before the one that is installed."""
+"""A runner for old kafka-python releases, each installed in its own directory."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import Any
 
 from pykbroker_conformance.harness.fetched import wheels
 
-SIX = "six==1.17.0"  # for Python 3.12 and newer, see old_kafka_python.py
-SNAPPY = "python-snappy==0.7.3"  # which needs no more than pykbroker does
-TIMEOUT_S = 50  # a test has 60
+SIX = "six==1.17.0"  # See old_kafka_python.py.
+SNAPPY = "python-snappy==0.7.3"  # Its dependencies are also pykbroker's.
+TIMEOUT_S = 50  # Below the test timeout of 60 s.
 
 
 def run(release: str, *arguments: str) -> dict[str, Any]:
-    """What old_kafka_python.py saw with that release. Raises: Unavailable."""
+    """Run old_kafka_python.py with this release and return its results, or raise Unavailable."""
     library = wheels(f"kafka-python=={release}", SIX, SNAPPY, timeout_s=TIMEOUT_S)
     environment = {**os.environ, "PYTHONPATH": str(library), "PYTHONWARNINGS": "ignore"}
     command = [sys.executable, str(Path(__file__).with_name("old_kafka_python.py")), *arguments]

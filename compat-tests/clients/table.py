@@ -1,4 +1,4 @@
-"""The page docs/clients.md: each scenario through each client library, on Apache Kafka and on pykbroker.
+"""Generate docs/clients.md from the JSON reports of two runs:
 
 pytest compat-tests/clients --clients all --reference --report-json kafka.json
 pytest compat-tests/clients --clients all --report-json pykbroker.json
@@ -18,46 +18,84 @@ from typing import Any
 
 from pykbroker_conformance.clients import drivers
 from pykbroker_conformance.clients.drivers.program import close_all
+from pykbroker_conformance.frame.report.results import (
+    CANNOT_RESTART,
+    FAIL,
+    NOT_ASKED,
+    NOT_SERVED,
+    PASS,
+    label,
+)
 from pykbroker_conformance.frame.report.results import CLIENT_CANNOT as CANNOT
-from pykbroker_conformance.frame.report.results import FAIL, NOT_ASKED, NOT_SERVED, PASS
 from pykbroker_conformance.frame.tools import TOOLS
 
-NOWHERE = "127.0.0.1:1"
-NOT_OURS = "a broker given as an address is not ours to stop"
+UNUSED_ADDRESS = "127.0.0.1:1"
 NO_DRIVER = ("test_old_clients.py", "test_kcat.py")
-HEAD = """# Clients
+HEAD = """# Client compatibility
 
-Each row is a scenario (compat-tests/clients) that ten client libraries ran on Apache Kafka 4.3.1 and on pykbroker.
-Reports of {date}.
+Ten client libraries ran the scenarios in compat-tests/clients against Apache Kafka 4.3.1 and pykbroker.
+The results date from {date}.
+`python compat-tests/clients/table.py --help` shows how to reproduce them.
 
-| a cell says | meaning |
-|---|---|
-| yes | every request of the library was answered right |
-| part | the same, but the library cannot do some variants of the scenario, such as a codec or an assignor |
-| - | the library cannot do what the scenario needs |
-| a number | so many tests of the scenario failed |
-| not served | the broker does not announce what the scenario needs |
-| not asked | the scenario was not run |
+## Results by client library
 
-Where the two brokers differ, Apache Kafka's result stands first. compat-tests/clients/table.py makes this page, and tells
-how.
+- **yes**: every test of the scenario passed.
+- **part**: the tests passed, but the library lacks some variants, such as a codec or an assignor.
+- **-**: the library lacks a feature that the scenario needs.
+- **A number** counts failed tests. Where the brokers differ, a cell shows Apache Kafka / pykbroker.
 """
 
-
 TOOLS_HEAD = """
-## Consoles, exporters and command lines
+## Web consoles, exporters and command-line tools
 
-The requests of these programs, in the versions that they choose, are cases of the conformance suite
-(compat-tests/cases/behaviour/tools). pykbroker, Apache Kafka 4.4.0 and 3.9.2 pass them all. They are what the programs'
-libraries sent when they were called as the programs call them; the programs themselves were not run.
-`pykbroker conformance HOST:PORT --only tools` asks another broker.
+The conformance suite sends these tools' requests in the versions that they use, and pykbroker, Apache Kafka 4.4.0 and 3.9.2
+pass all those cases. The requests were recorded by calling each tool's client library as the tool does; the tools
+themselves were not run. To test another broker, run `pykbroker conformance HOST:PORT --only tools`.
 
-| program | library | it needs |
+| tool | client library | depends on |
 |---|---|---|"""
+
+TITLES = {
+    "a topics life": "create and delete topics",
+    "topics that are refused": "invalid topics",
+    "more partitions": "add partitions",
+    "topic settings": "topic configs",
+    "broker settings and cluster": "describe brokers",
+    "settings of nothing": "configs of unknown topics",
+    "deleted records": "delete records",
+    "a groups life": "describe and delete groups",
+    "all read what one wrote": "cross-client reads",
+    "members come and go": "rebalances",
+    "records flow while members join": "rebalances under load",
+    "a group resumes where it committed": "resume from committed offsets",
+    "commits without membership": "commits without a group member",
+    "a static member returns": "static membership",
+    "a group reads new partitions": "consume new partitions",
+    "every codec with every acks": "compression and acks",
+    "keys headers and nulls": "keys, headers and null values",
+    "create time is kept": "CreateTime",
+    "log append time is the brokers": "LogAppendTime",
+    "offsets for times": "offsets by timestamp",
+    "a big message": "large messages",
+    "too big a message is refused": "rejection of oversized messages",
+    "keys choose partitions alike": "partitioning by key",
+    "a topic comes into being when used": "topic auto-creation",
+    "reading from the middle and at the end": "seeking",
+    "several fetches for much data": "reads that take several fetches",
+    "everything is there afterwards": "data after a broker restart",
+    "an idempotent producer lives on": "idempotence across a restart",
+    "a group lives on": "groups across a restart",
+    "commit and abort": "commit and abort transactions",
+    "an open transaction holds readers back": "read_committed isolation",
+    "several partitions at once": "multi-partition transactions",
+    "offsets go with the records": "transactional offset commits",
+    "a second producer fences the first": "producer fencing",
+}
+"""Row titles for the scenarios whose test names, which are stable IDs, do not name the feature."""
 
 
 class Scenario(dict[str, Counter[str]]):
-    """Client -> how often each verdict came."""
+    """The verdict counts of each client."""
 
     def __missing__(self, client: str) -> Counter[str]:
         self[client] = Counter()
@@ -65,7 +103,7 @@ class Scenario(dict[str, Counter[str]]):
 
 
 def client_of(check: str, names: list[str]) -> str | None:
-    """The library in the brackets of a test's name."""
+    """Return the library that a check's parameters name."""
     parameters = check.partition("[")[2].rstrip("]")
     return next((name for name in names if re.search(rf"(^|-){name}(-|$)", parameters)), None)
 
@@ -76,7 +114,7 @@ def scenarios(report: dict[str, Any], names: list[str]) -> dict[str, Scenario]:
         path, _, test = check["id"].partition("::")
         client = client_of(test, names)
         if "/clients/" in path and not path.endswith(NO_DRIVER) and client is not None:
-            verdict = NOT_ASKED if check["reason"] == NOT_OURS else check["verdict"]
+            verdict = NOT_ASKED if check["reason"] == CANNOT_RESTART else check["verdict"]
             found[test.partition("[")[0]][client][verdict] += 1
     return found
 
@@ -87,8 +125,8 @@ def cell(verdicts: Counter[str]) -> str:
     if verdicts[PASS]:
         return "part" if verdicts[CANNOT] else "yes"
     if not verdicts:
-        return NOT_ASKED
-    return next((word for word in (NOT_SERVED, NOT_ASKED) if verdicts[word]), "-")
+        return label(NOT_ASKED)
+    return next((label(verdict) for verdict in (NOT_SERVED, NOT_ASKED) if verdicts[verdict]), "-")
 
 
 def both(kafka: Counter[str], ours: Counter[str]) -> str:
@@ -99,31 +137,46 @@ def both(kafka: Counter[str], ours: Counter[str]) -> str:
 def version(name: str) -> str:
     if name not in drivers.PROGRAMS:
         return importlib.metadata.version(name)
-    driver = drivers.make(name, NOWHERE)
+    driver = drivers.make(name, UNUSED_ADDRESS)
     driver.close()
     return str(driver.version)  # type: ignore[attr-defined]
 
 
+def results(kafka: dict[str, Scenario], ours: dict[str, Scenario], names: list[str]) -> Iterator[str]:
+    """Yield the table, and then a sentence with the scenarios that every library passes."""
+    yield f"| scenario | {' | '.join(f'{name} {version(name)}' for name in names)} |"
+    yield "|---" * (len(names) + 1) + "|"
+    all_pass = []
+    for test in sorted(kafka.keys() | ours.keys(), key=list(kafka).index):
+        title = test.removeprefix("test_").replace("_", " ")
+        title = TITLES.get(title, title)
+        cells = [both(kafka[test][name], ours[test][name]) for name in names]
+        if set(cells) == {"yes"}:
+            all_pass.append(title)
+        else:
+            yield f"| {title} | {' | '.join(cells)} |"
+    yield f"\nEvery library also passes these scenarios on both brokers: {'; '.join(all_pass)}."
+
+
 def reasons(report: dict[str, Any], names: list[str]) -> Iterator[str]:
-    """What the libraries cannot, each once."""
+    """Yield each library's limitations, without repeating its name."""
     found: dict[str, set[str]] = defaultdict(set)
     for check in report["checks"]:
         client = client_of(check["id"], names)
-        if client is not None and check["verdict"] == CANNOT and check["reason"] != NOT_OURS:
-            found[client].add(check["reason"])
+        if client is not None and check["verdict"] == CANNOT and check["reason"] != CANNOT_RESTART:
+            found[client].add(re.sub(rf"(?i)^@?{client}\S* ", "", check["reason"]))
     for client in names:
         if found[client]:
-            yield f"- {client}: {'; '.join(sorted(found[client]))}"
+            yield f"- **{client}** {'; '.join(sorted(found[client]))}."
 
 
 def tools() -> Iterator[str]:
-    """The programs whose requests are cases."""
     yield TOOLS_HEAD
     yield from (f"| {tool.name} | {tool.client_library} | {tool.needs} |" for tool in TOOLS)
 
 
 def merged(files: list[Path]) -> dict[str, Any]:
-    """Several reports as one; of a check in more than one, the last counts."""
+    """Merge reports. If several contain a check, the last one counts."""
     reports = [json.loads(path.read_text()) for path in files]
     checks = {check["id"]: check for report in reports for check in report["checks"]}
     return {**reports[-1], "checks": list(checks.values())}
@@ -140,12 +193,8 @@ def main() -> None:
     names = list(drivers.chosen("all"))
     first, second = scenarios(kafka, names), scenarios(ours, names)
     print(HEAD.format(date=ours["date"][:10]))
-    print("| scenario |", " | ".join(f"{name} {version(name)}" for name in names), "|")
-    print("|---" * (len(names) + 1) + "|")
-    for test in sorted(first.keys() | second.keys(), key=list(first).index):
-        title = test.removeprefix("test_").replace("_", " ")
-        print(f"| {title} |", " | ".join(both(first[test][name], second[test][name]) for name in names), "|")
-    print("\n## What the libraries cannot\n")
+    print("\n".join(results(first, second, names)))
+    print("\n## Limitations of the libraries\n")
     print("\n".join(reasons(ours, names)))
     print("\n".join(tools()))
     close_all()

@@ -1,4 +1,4 @@
-"""Topics for scenarios: made through the client under test, and there before the scenario goes on."""
+"""Topic creation for client scenarios."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ Names = Callable[[str], str]
 
 
 class MakeTopic:
-    """Creates a topic with the driver and waits until its partitions have their leaders, and every broker knows them.
+    """A callable that creates a topic through the client under test and waits for its leaders.
 
-    For a library that can give a topic no settings, those topics that need some are made here.
-    Apache Kafka answers CreateTopics before the partitions are there; a producer without idempotence may then
-    reorder (or, with acks=0, lose) its first batches, which is not what these scenarios are about.
+    If the library cannot set topic configs, the suite's own client creates the topic. Waiting matters because Kafka
+    responds to CreateTopics before the partitions exist, and a non-idempotent producer could reorder or lose its first
+    batches.
     """
 
     def __init__(self, driver: Driver, fresh_name: Names, subject: Subject) -> None:
@@ -33,6 +33,6 @@ class MakeTopic:
         return topic
 
     def wait_led(self, topic: str, partitions: int) -> None:
-        """Also when the broker was away: a Kafka that was started again answers before its partitions are led."""
+        """Wait for the topic's leaders, which a restarted Kafka elects only after it accepts requests."""
         with closing(Kafka(self._subject)) as kafka:
-            kafka.wait_led(topic, partitions)
+            kafka.wait_for_leaders(topic, partitions)

@@ -1,4 +1,4 @@
-"""Producers and groups of client libraries that work while something is done to the cluster; what has to be there then."""
+"""Background producers and consumers that verify delivery while a test disrupts the cluster."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from pykbroker_conformance.clients.members import Group
 from pykbroker_conformance.frame import Kafka, Topic, eventually
 
 PARTITIONS = 3
-A_FLUSH = 30  # messages
-BETWEEN_FLUSHES_S = 0.02  # so that there is time for the others
+MESSAGES_PER_FLUSH = 30
+FLUSH_INTERVAL_S = 0.02  # Leaves CPU time for the other clients.
 PATIENCE_S = 60.0
-STOPPING_S = 20.0
+STOP_TIMEOUT_S = 20.0
 
 
-class GaveUp(Exception):
-    """A client has ended with an error."""
+class ClientFailed(Exception):
+    """A client stopped with an error."""
 
 
 class Traffic:
-    """A producer and a group of one library. The producer is idempotent, and numbers what it sends."""
+    """An idempotent producer of numbered messages, and a consumer group, of one library."""
 
     def __init__(self, driver: Driver, topic: Topic, group: str) -> None:
         self.driver, self.topic = driver, topic
@@ -40,8 +40,8 @@ class Traffic:
     def _produce(self) -> None:
         try:
             with self.driver.producer(idempotent=True) as producer:
-                while not self._stop.wait(BETWEEN_FLUSHES_S):
-                    sent = range(self.acknowledged, self.acknowledged + A_FLUSH)
+                while not self._stop.wait(FLUSH_INTERVAL_S):
+                    sent = range(self.acknowledged, self.acknowledged + MESSAGES_PER_FLUSH)
                     for number in sent:
                         message = Message(b"%d" % number, partition=number % PARTITIONS)
                         producer.send(self.topic.name, message)
@@ -51,64 +51,57 @@ class Traffic:
             self._error = error
 
     def check(self) -> None:
-        """Raises: GaveUp."""
         for error in (self._error, *(member.error for member in self.group.members)):
             if error is not None:
-                raise GaveUp(f"{self.driver.name}: {error!r}") from error
+                raise ClientFailed(f"{self.driver.name}: {error!r}") from error
 
     def progress(self) -> tuple[int, int]:
         self.check()
         return self.acknowledged, len(self.group.taken())
 
     def finish(self, kafka: Kafka) -> None:
-        """Every message stands in the log once and in order, and the group has read all of them in that order."""
+        """Stop, and assert that every message was stored once and in order, and read in that order."""
         self._stop.set()
         self._thread.join(PATIENCE_S)
         self.check()
-        assert not self._thread.is_alive(), f"{self.driver.name} waits for its acknowledgements"
+        assert not self._thread.is_alive(), f"{self.driver.name} is still waiting for acknowledgements"
         for partition in range(PARTITIONS):
-            there = [int(record.value or b"") for record in kafka.records(self.topic, partition=partition)]
-            wanted = list(range(partition, self.acknowledged, PARTITIONS))
-            assert there == wanted, f"{self.driver.name}: {difference(wanted, there)}"
+            stored = [int(record.value or b"") for record in kafka.records(self.topic, partition=partition)]
+            expected = list(range(partition, self.acknowledged, PARTITIONS))
+            assert stored == expected, f"{self.driver.name}: {difference(expected, stored)}"
         try:
-            self.group.wait(
-                "whole topic read", lambda: len(set(self._read())) >= self.acknowledged, PATIENCE_S
-            )
+            self.group.wait("all records", lambda: len(set(self._read())) >= self.acknowledged, PATIENCE_S)
         except AssertionError as error:
-            raise AssertionError(f"{self.driver.name}: {error}, and not {self._unread()}") from None
+            raise AssertionError(f"{self.driver.name}: {error}; {self._unread()}") from None
         self.group.close()
         first_readings = list(dict.fromkeys(self._read()))
         for partition in range(PARTITIONS):
             read = [offset for where, offset in first_readings if where == partition]
-            assert read == list(range(len(read))), f"{self.driver.name}: the group reads out of order"
+            assert read == list(range(len(read))), f"{self.driver.name}: the group read out of order"
 
     def stop(self) -> None:
-        """Whatever state it is in: no program of a client is left behind."""
+        """Stop all clients without verifying anything."""
         self._stop.set()
         for member in self.group.members:
             member.leaving.set()
         for thread in (self._thread, *(member.thread for member in self.group.members)):
             if thread is not None:
-                thread.join(STOPPING_S)
+                thread.join(STOP_TIMEOUT_S)
 
     def _read(self) -> list[tuple[int, int]]:
-        """(partition, offset). A commit whose answer died with the broker counts, so this is not what was taken."""
+        """Return (partition, offset) of all polled records, since a commit's response may be lost with the broker."""
         return [(record.partition, record.offset) for record in self.group.seen()]
 
     def _unread(self) -> str:
-        """Partition -> how many, and the first of them."""
         everything = {(number % PARTITIONS, number // PARTITIONS) for number in range(self.acknowledged)}
         missing = sorted(everything - set(self._read()))
-        return f"{len(missing)}: (partition, offset) {missing[:5]}"
+        return f"{len(missing)} unread, starting with (partition, offset) {missing[:5]}"
 
 
-def difference(wanted: Sequence[int], there: Sequence[int]) -> str:
-    """Of what was sent to what is in the log, in a few words."""
-    lost, strange = sorted(set(wanted) - set(there)), sorted(set(there) - set(wanted))
-    twice = len(there) - len(set(there))
-    return (
-        f"{len(lost)} lost {lost[:5]}, {twice} doubled, {len(strange)} strange {strange[:5]}, or not in order"
-    )
+def difference(expected: Sequence[int], stored: Sequence[int]) -> str:
+    lost, unexpected = sorted(set(expected) - set(stored)), sorted(set(stored) - set(expected))
+    duplicated = len(stored) - len(set(stored))
+    return f"{len(lost)} lost {lost[:5]}, {duplicated} duplicated, {len(unexpected)} extra {unexpected[:5]}, or reordered"
 
 
 @contextlib.contextmanager
@@ -123,14 +116,14 @@ def started(traffic: Sequence[Traffic]) -> Iterator[None]:
 
 
 def all_get_on(traffic: Sequence[Traffic]) -> None:
-    """Every client has had something acknowledged and has read something, from now on."""
+    """Wait until every client has produced and consumed more records."""
     before = {each: each.progress() for each in traffic}
 
-    def all_got_on() -> bool:
+    def all_progressed() -> bool:
         for each, (acknowledged, taken) in before.items():
             now = each.progress()
             assert now[0] > acknowledged, f"{each.driver.name}: nothing acknowledged after {acknowledged}"
             assert now[1] > taken, f"{each.driver.name}: nothing read after {taken}: {each.group.describe()}"
         return True
 
-    eventually(all_got_on, PATIENCE_S)
+    eventually(all_progressed, PATIENCE_S)

@@ -1,7 +1,7 @@
-"""Kafka Streams counts words exactly once (programs/java-streams): lines are written for it, and its counts are read.
+"""A driver for the exactly-once Kafka Streams word count in programs/java-streams.
 
-Each word leads to one record of its count. So whatever dies meanwhile, a reader of committed records gets 1, 2, 3 up to how
-often the word was written.
+Each input word yields one record with its count. Whatever crashes, a read_committed consumer must see 1, 2, 3 and so on
+for each word.
 """
 
 from __future__ import annotations
@@ -21,16 +21,20 @@ from pykbroker_conformance.clients.drivers.building import command
 WORDS_A_LINE = 5
 WORDS = [f"word-{number}" for number in range(40)]
 PARTITIONS = 2
-PATIENCE_S = 90
+POLL_TIMEOUT_S = 90
 
 
 class WordCount:
-    """prefix: of the names of both topics, and of the application. truth: how often each word was written. of: the counts of
-    each word, as they were read."""
+    """The application's input and output.
+
+    Attributes:
+        expected: How often each word was written.
+        counts: The counts that were read for each word.
+    """
 
     def __init__(self, bootstrap: str, prefix: str = "", protocol: str = "classic") -> None:
         self._bootstrap, self._prefix, self._protocol = bootstrap, prefix, protocol
-        self._dice = random.Random(3)
+        self._rng = random.Random(3)
         self.application = f"{prefix}word-count"
         self.truth: Counter[str] = Counter()
         self.of: defaultdict[str, list[int]] = defaultdict(list)
@@ -45,7 +49,7 @@ class WordCount:
 
     @contextmanager
     def instance(self, state: Path) -> Iterator[subprocess.Popen[bytes]]:
-        """A process of the application. state: its folder. Raises: Unavailable."""
+        """Run one instance of the application with this state directory, or raise Unavailable."""
         program = command("java-streams", "WordCount")
         process = subprocess.Popen([*program, self._bootstrap, str(state), self._protocol, self._prefix])
         try:
@@ -57,13 +61,13 @@ class WordCount:
     def write(self, lines: int) -> None:
         producer = Producer({"bootstrap.servers": self._bootstrap, "enable.idempotence": True})
         for number in range(lines):
-            words = self._dice.choices(WORDS, k=WORDS_A_LINE)
+            words = self._rng.choices(WORDS, k=WORDS_A_LINE)
             self.truth.update(words)
             producer.produce(f"{self._prefix}lines", " ".join(words), partition=number % PARTITIONS)
         assert producer.flush(30) == 0
 
     def has_open_transaction(self) -> bool:
-        """Whether there are counts in an open transaction: the last stable offset is behind the end."""
+        """Return whether the output topic's last stable offset is below its end offset."""
         admin = AdminClient({"bootstrap.servers": self._bootstrap})
         latest = {each: OffsetSpec.latest() for each in self._partitions()}
 
@@ -77,7 +81,7 @@ class WordCount:
         )
 
     def write_into_a_transaction(self, lines: int) -> None:
-        """So many, and more until the application is in the middle of one."""
+        """Write at least this many lines, and continue until a transaction is open."""
         self.write(lines)
         while not self.has_open_transaction():
             self.write(lines // 10)
@@ -86,20 +90,19 @@ class WordCount:
         return [TopicPartition(f"{self._prefix}counts", partition, 0) for partition in range(PARTITIONS)]
 
     def read_until(self, total: int) -> None:
-        """Committed counts."""
         if self._reader is None:
             settings = {"group.id": f"{self._prefix}reader", "isolation.level": "read_committed"}
             self._reader = Consumer({"bootstrap.servers": self._bootstrap} | settings)
             self._reader.assign(self._partitions())
         while self.read < total:
-            message = self._reader.poll(PATIENCE_S)
-            assert message is not None, f"no more than {self.read} counts of {total}"
+            message = self._reader.poll(POLL_TIMEOUT_S)
+            assert message is not None, f"read only {self.read} of {total} counts"
             if message.error() is None:
                 self.of[(message.key() or b"").decode()].append(int(message.value() or b""))
                 self.read += 1
 
     def check(self) -> None:
-        """Each count of each word was committed once, and in order."""
+        """Assert that each count of each word was committed once and in order."""
         self.read_until(self.truth.total())
         assert self.of == {word: list(range(1, count + 1)) for word, count in self.truth.items()}
 

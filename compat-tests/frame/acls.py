@@ -1,7 +1,7 @@
-"""Access control lists for cases: rows, filters, and resources that are closed to a user for a while.
+"""ACL helpers for cases.
 
-The brokers under test let everybody do what no ACL speaks of (`allow.everyone.if.no.acl.found`), and cases run in parallel.
-So a case closes a resource of its own by an ACL for somebody else, and asks as a user of --credentials who is no super user.
+Cases run in parallel on a broker with `allow.everyone.if.no.acl.found=true`. To test a denial, a case adds an ACL for
+another principal to a resource of its own, and connects as a user that is not a super user.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
 from wire.messages.describe_acls import DescribeAclsRequest
 
 TOPICS, GROUPS, CLUSTER, TRANSACTIONS, TOKENS, USERS = range(2, 8)  # ResourceType
-THE_CLUSTER = "kafka-cluster"
-ANY, ALL = 1, 2  # of AclOperation; ANY is the same in every enumeration of filters
+CLUSTER_NAME = "kafka-cluster"
+ANY, ALL = 1, 2  # AclOperation. ANY has this value in every filter enum.
 READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE = range(3, 9)
 CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE = range(9, 13)
 DENY, ALLOW = 2, 3
@@ -36,7 +36,7 @@ def acl(
     permission: int = ALLOW,
     host: str = "*",
 ) -> Any:
-    """A row of CreateAcls."""
+    """Build a CreateAcls entry."""
     return AclCreation(
         resource_type=kind,
         resource_name=name,
@@ -59,47 +59,46 @@ EVERY_ACL: dict[str, Any] = {
 }
 
 
-def acl_filter(group: Any, **given: Any) -> Any:
-    """`group` (DescribeAclsRequest or DeleteAclsFilter) that matches everything, but for what is given by field names."""
-    return group(**{**EVERY_ACL, **given})
+def acl_filter(group: Any, **fields: Any) -> Any:
+    """Build a DescribeAclsRequest or DeleteAclsFilter that matches any value in the fields that are not given."""
+    return group(**{**EVERY_ACL, **fields})
 
 
-def found_acls(
-    kafka: Kafka, *, version: int | None = None, to: int | None = None, **given: Any
+def describe_acls(
+    kafka: Kafka, *, version: int | None = None, to: int | None = None, **fields: Any
 ) -> set[tuple[Any, ...]]:
-    """(type, name, pattern, principal, host, operation, permission) of each ACL that a filter finds."""
-    answer = kafka.ask(acl_filter(DescribeAclsRequest, **given), version, to=to)
-    assert answer.error_code == 0, answer.error_message
+    """Return (type, name, pattern, principal, host, operation, permission) of each matching ACL."""
+    response = kafka.ask(acl_filter(DescribeAclsRequest, **fields), version, to=to)
+    assert response.error_code == 0, response.error_message
     return {
         (
             row.resource_type, row.resource_name, row.pattern_type,
             each.principal, each.host, each.operation, each.permission_type,
         )
-        for row in answer.resources
+        for row in response.resources
         for each in row.acls
     }  # fmt: skip
 
 
 @contextmanager
 def with_acls(kafka: Kafka, *rows: Any) -> Iterator[None]:
-    """These ACLs, known to every broker, and removed again."""
+    """Create ACLs, wait until every broker has them, and delete them on exit."""
     highest = kafka.subject.version
-    filters = [_just(row) for row in rows]
+    filters = [_exact_filter(row) for row in rows]
     try:
-        answer = kafka.ask(CreateAclsRequest(creations=list(rows)), highest(CreateAclsRequest))
-        assert {result.error_code for result in answer.results} <= {0}
+        response = kafka.ask(CreateAclsRequest(creations=list(rows)), highest(CreateAclsRequest))
+        assert {result.error_code for result in response.results} <= {0}
         version = highest(DescribeAclsRequest)
         for node in kafka.nodes:
-            for given in filters:
-                eventually(lambda n=node, g=given: found_acls(kafka, version=version, to=n, **g))
+            for fields in filters:
+                eventually(lambda n=node, g=fields: describe_acls(kafka, version=version, to=n, **g))
         yield
     finally:
-        request = DeleteAclsRequest(filters=[acl_filter(DeleteAclsFilter, **given) for given in filters])
+        request = DeleteAclsRequest(filters=[acl_filter(DeleteAclsFilter, **fields) for fields in filters])
         kafka.ask(request, highest(DeleteAclsRequest))
 
 
-def _just(row: Any) -> dict[str, Any]:
-    """The fields of a filter that finds this row alone."""
+def _exact_filter(row: Any) -> dict[str, Any]:
     return {
         "resource_type_filter": row.resource_type,
         "resource_name_filter": row.resource_name,
@@ -112,8 +111,14 @@ def _just(row: Any) -> dict[str, Any]:
 
 
 @contextmanager
-def closed(kafka: Kafka, *resources: tuple[int, str]) -> Iterator[None]:
-    """(type, name) of resources that nobody but super users may touch, for there are ACLs and they are for somebody else."""
-    somebody = f"User:{kafka.name('somebody')}"
-    with with_acls(kafka, *(acl(somebody, ALL, kind, name) for kind, name in resources)):
+def restricted(kafka: Kafka, *resources: tuple[int, str]) -> Iterator[None]:
+    """Restrict (type, name) resources to super users, by adding ACLs for a principal that does not exist."""
+    other_user = f"User:{kafka.name('somebody')}"
+    with with_acls(kafka, *(acl(other_user, ALL, kind, name) for kind, name in resources)):
         yield
+
+
+# Former names, kept for third-party cases.
+THE_CLUSTER = CLUSTER_NAME
+found_acls = describe_acls
+closed = restricted

@@ -1,6 +1,6 @@
-"""What cases about topics and settings share: requests with one entry, and the entry of the answer.
+"""Helpers that send a topic or config request for one resource and return its result, errors included.
 
-Codes of ConfigResource.Type, AlterConfigOp.OpType and ConfigSource stand here by Kafka's names. Nothing is judged here.
+The constants are Kafka's ConfigResource.Type, AlterConfigOp.OpType and ConfigSource.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP_CONFIG = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
 TOPIC_CONFIG, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, STATIC_BROKER, DEFAULT = range(1, 6)
-NOTHING_TO_SAY = -(2**31)  # authorized operations that were not asked for
+OPERATIONS_OMITTED = -(2**31)
 
 
 def new_topic(
@@ -33,7 +33,7 @@ def new_topic(
     assigned: list[list[int]] | dict[int, list[int]] | None = None,
     configs: list[tuple[str, str | None]] | None = None,
 ) -> Any:
-    """A row of CreateTopics. assigned: the brokers of each partition, which wants partitions=-1 and replicas=-1."""
+    """Build a CreateTopics entry. `assigned` lists each partition's brokers, and requires both counts to be -1."""
     pairs = assigned.items() if isinstance(assigned, dict) else enumerate(assigned or ())
     return CreatableTopic(
         name=name,
@@ -45,7 +45,7 @@ def new_topic(
 
 
 def create(kafka: Kafka, *topics: Any, validate_only: bool = False, timeout_ms: int = 10_000) -> list[Any]:
-    """The rows of a CreateTopics answer. What was made is deleted after the run, if the broker is not ours."""
+    """Send CreateTopics, register the new topics for cleanup, and return the results."""
     request = CreateTopicsRequest(topics=list(topics), timeout_ms=timeout_ms, validate_only=validate_only)
     rows: list[Any] = kafka.ask(request).topics
     kafka.subject.topics += [row.name for row in rows if row.error_code == 0 and not validate_only]
@@ -53,13 +53,13 @@ def create(kafka: Kafka, *topics: Any, validate_only: bool = False, timeout_ms: 
 
 
 def create_one(kafka: Kafka, name: str, *args: Any, validate_only: bool = False, **options: Any) -> Any:
-    """The one row about one new topic; args and options as in `new_topic`."""
+    """Create one topic from the arguments of `new_topic`."""
     (row,) = create(kafka, new_topic(name, *args, **options), validate_only=validate_only)
     return row
 
 
 def topic_row(kafka: Kafka, name: str) -> Any:
-    """Metadata of one topic, which is not made by asking."""
+    """Return a topic's metadata without auto-creating it."""
     request = MetadataRequest(topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=False)
     (row,) = kafka.ask(request).topics
     return row
@@ -74,7 +74,7 @@ def describe(
     to: int | None = None,
     **include: bool,
 ) -> Any:
-    """The one row of a DescribeConfigs answer. include: `synonyms`, `documentation`."""
+    """Send DescribeConfigs. `include` accepts `synonyms` and `documentation`."""
     resource = DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=keys)
     request = DescribeConfigsRequest(
         resources=[resource], **{f"include_{key}": value for key, value in include.items()}
@@ -84,22 +84,22 @@ def describe(
 
 
 def entry(kafka: Kafka, kind: int, name: str, key: str, **options: Any) -> Any:
-    """How DescribeConfigs shows one setting."""
+    """Return the DescribeConfigs entry of one setting."""
     row = describe(kafka, kind, name, [key], **options)
     assert row.error_code == 0, row.error_message
-    (found,) = row.configs
-    return found
+    (config,) = row.configs
+    return config
 
 
 def wait_value(kafka: Kafka, kind: int, name: str, key: str, value: str | None) -> None:
-    """Until DescribeConfigs shows this value: a change travels to the brokers after it was answered."""
+    """Wait until DescribeConfigs shows this value. Changes reach the brokers asynchronously."""
     eventually(lambda: entry(kafka, kind, name, key).value == value)
 
 
 def alteration(
     kind: int, name: str, *changes: tuple[str, int, str | None], validate_only: bool = False
 ) -> Any:
-    """An IncrementalAlterConfigs of one resource. changes: (name, SET or ..., value)."""
+    """Build an IncrementalAlterConfigs request from (name, operation, value) changes."""
     resource = incremental_alter_configs.AlterConfigsResource(
         resource_type=kind,
         resource_name=name,
@@ -116,7 +116,7 @@ def alteration(
 def alter(
     kafka: Kafka, kind: int, name: str, *changes: tuple[str, int, str | None], validate_only: bool = False
 ) -> Any:
-    """The one row of the answer to `alteration`."""
+    """Send IncrementalAlterConfigs."""
     request = alteration(kind, name, *changes, validate_only=validate_only)
     (row,) = kafka.ask(request, to=_broker_of(kind, name)).responses
     return row
@@ -125,7 +125,7 @@ def alter(
 def replace(
     kafka: Kafka, kind: int, name: str, *configs: tuple[str, str | None], validate_only: bool = False
 ) -> Any:
-    """The one row of an AlterConfigs answer, which sets just these."""
+    """Send AlterConfigs, which replaces all the resource's settings."""
     resource = alter_configs.AlterConfigsResource(
         resource_type=kind,
         resource_name=name,
@@ -137,5 +137,9 @@ def replace(
 
 
 def _broker_of(kind: int, name: str, to: int | None = None) -> int | None:
-    """A broker's settings are its own business."""
+    """Route a request for a broker's settings to that broker."""
     return int(name) if to is None and kind in (BROKER, BROKER_LOGGER) and name.isdecimal() else to
+
+
+# Former name, kept for third-party cases.
+NOTHING_TO_SAY = OPERATIONS_OMITTED

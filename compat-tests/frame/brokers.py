@@ -1,4 +1,4 @@
-"""Where requests go, and how: connections to the brokers under test, and which of them leads or coordinates what."""
+"""Connections to the brokers under test, and the routing of requests to leaders and coordinators."""
 
 from __future__ import annotations
 
@@ -29,31 +29,30 @@ from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from wire.schema import Message
 
 T = TypeVar("T")
-PATIENCE_S = 15.0  # for what a broker does asynchronously
-STARTING = {
+DEFAULT_TIMEOUT_S = 15.0
+COORDINATOR_NOT_READY = {
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_COORDINATOR,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-}  # what a coordinator answers while it comes up
+}
 
 
 class Topic(NamedTuple):
-    """A topic that a case made. id: sixteen zero bytes where the broker has no topic ids."""
+    """A topic that a case created. `id` is all zeros if the broker has no topic IDs."""
 
     name: str
     id: bytes
     partitions: int
 
 
-def eventually(predicate: Callable[[], T], timeout_s: float = PATIENCE_S, every_s: float = 0.02) -> T:
-    """The first result of `predicate` that is true; an AssertionError of its own counts as not yet. The longer it takes, the
-    less often it is asked.
+def eventually(predicate: Callable[[], T], timeout_s: float = DEFAULT_TIMEOUT_S, every_s: float = 0.02) -> T:
+    """Poll `predicate`, with backoff, and return its first true result.
 
-    Raises: its AssertionError, or one that shows the last result, when time is up.
+    An AssertionError from `predicate` counts as false. On timeout, that error or one with the last result is raised.
     """
-    begun = time.monotonic()
+    started = time.monotonic()
     while True:
-        waited_s = time.monotonic() - begun
+        waited_s = time.monotonic() - started
         late = waited_s > timeout_s
         try:
             result = predicate()
@@ -63,12 +62,12 @@ def eventually(predicate: Callable[[], T], timeout_s: float = PATIENCE_S, every_
         else:
             if result:
                 return result
-            assert not late, f"not so after {timeout_s:.0f} s; the last result is {result!r}"
+            assert not late, f"condition not met within {timeout_s:.0f} s; the last result was {result!r}"
         time.sleep(max(every_s, min(waited_s / 10, 0.2)))
 
 
 class Brokers:
-    """The broker under test, or the brokers of a cluster, as one case reaches them."""
+    """One case's connections to the broker or cluster under test."""
 
     def __init__(
         self,
@@ -78,41 +77,43 @@ class Brokers:
         login: Login | None = None,
         number: int = 0,
     ) -> None:
-        """number: of the case; says where in a cluster it is at home."""
+        """`number` identifies the case and selects its `home` broker."""
         self.subject = subject
         self.number = number
         self.trace = trace or Trace()
         self._check = check
         self._login = login
-        # API -> the newest version that we know, if we act as another client.
-        self._newest: Mapping[str, int] = {}
-        self._kept: dict[tuple[str, int], Connection] = {}
+        # The highest version of each API, when imitating another client.
+        self._max_versions: Mapping[str, int] = {}
+        self._cached: dict[tuple[str, int], Connection] = {}
         self._opened: list[Connection] = []
         self._children: list[Brokers] = []
-        self._guide = self  # who looks up where a request belongs: a user may lack the right to
+        self._router = self  # Does the routing lookups, for which a SASL user may lack permission.
         self._coordinators: dict[Coordinator, int] = {}
-        self._homes: dict[int, int] = {}  # kind of coordinator -> broker of all fresh names
+        self._common_coordinators: dict[
+            int, int
+        ] = {}  # Coordinator type -> coordinator of all the case's keys.
 
-    # --- asking
+    # --- requests
 
     @property
     def line(self) -> str | None:
-        """ "3.9", "4.x", or None for a broker that is neither."""
+        """The broker's Kafka release line: "3.9", "4.x" or None."""
         return self.subject.line
 
     def either(self, *, v3: T, v4: T) -> tuple[T, ...]:
-        """What to expect where the lines of Kafka differ: `assert code in kafka.either(v3=..., v4=...)`."""
+        """Return the values to accept where Kafka 3.9 and 4.x differ: both, if the broker resembles neither."""
         return {"3.9": (v3,), "4.x": (v4,)}.get(self.line or "", (v3, v4))
 
     def version(self, message: Message) -> int:
-        """The version in which `ask` sends a request of this kind."""
+        """Return the version in which `ask` sends this request type."""
         if self._check is not None and self._check.api is message and self._check.version is not None:
             return self._check.version
         highest = self.subject.version(message)
-        return min(highest, self._newest.get(api_name(message), highest))
+        return min(highest, self._max_versions.get(api_name(message), highest))
 
     def announces(self, message: Message, version: int | None = None) -> bool:
-        """Whether the broker announces this API (in this version)."""
+        """Return whether the broker advertises this API, in this version if one is given."""
         if version is None:
             return message.key in self.subject.announced
         return self.subject.announces(message, version)
@@ -126,25 +127,27 @@ class Brokers:
         timeout_s: float | None = None,
         client_id: str | None = "conformance",
     ) -> Any:
-        """The answer to one request. to: a broker id, if not the one where the request belongs.
+        """Send a request and return the response. `to`, a broker ID, overrides the routing.
 
-        Raises: NoAnswer, Closed, WrongAnswer (all AssertionErrors), WireError for a request that the version cannot hold.
+        Raises:
+            NoResponse, Closed, InvalidResponse: All are subclasses of AssertionError.
+            WireError: The request cannot be encoded in this version.
         """
         version = self.version(message_of(request)) if version is None else version
         connection = self._connection_to(self._address(request, to))
         return connection.ask(request, version, timeout_s=timeout_s, client_id=client_id)
 
     def connection(
-        self, to: int | None = None, *, about: Any = None, timeout_s: float = PATIENCE_S
+        self, to: int | None = None, *, about: Any = None, timeout_s: float = DEFAULT_TIMEOUT_S
     ) -> Connection:
-        """A further one, closed with the case. to: a broker id; about: a request, to reach the broker where it belongs."""
+        """Open a connection, closed with the case, to broker `to` or to the broker that handles the request `about`."""
         return self._open(self._address(about, to), timeout_s)
 
     def login(self, protocol: str, user: str | None = None, mechanism: str = "PLAIN", **options: Any) -> Self:
-        """The same broker through another listener (SSL, SASL_PLAINTEXT, SASL_SSL), as a user of --credentials.
+        """Return a client that connects through another listener, as a user from --credentials.
 
-        options: password (instead of the user's own), token=True (the user is a delegation token's id). Its connections
-        authenticate when they open, which raises LoginRefused.
+        `options` are `password`, to override the user's, and `token=True` if `user` is a delegation token ID. Each
+        connection authenticates when it opens, and may raise AuthenticationFailed then.
         """
         account = self.subject.accounts.get(user or "")
         password = options.pop("password", account.password if account else None)
@@ -155,26 +158,24 @@ class Brokers:
             Login(protocol, user, password, mechanism, **options),
             self.number,
         )
-        child._guide = self._guide
+        child._router = self._router
         self._children.append(child)
         return child
 
     def as_client(self, newest: Mapping[str, int]) -> Self:
-        """The same broker, asked by a client that knows these APIs up to these versions, as most clients choose: the newest
-        that both sides know.
-        """
+        """Return a client that uses at most these versions, given by API name."""
         child = type(self)(self.subject, None, self.trace, self._login, self.number)
-        child._newest = newest
+        child._max_versions = newest
         self._children.append(child)
         return child
 
     def _connection_to(self, address: tuple[str, int]) -> Connection:
-        kept = self._kept.get(address)
-        if kept is None or kept.waiting:  # one that still owes an answer is lost for further questions
-            kept = self._kept[address] = self._open(address)
-        return kept
+        cached = self._cached.get(address)
+        if cached is None or cached.waiting:  # A connection with an outstanding response cannot be reused.
+            cached = self._cached[address] = self._open(address)
+        return cached
 
-    def _open(self, address: tuple[str, int], timeout_s: float = PATIENCE_S) -> Connection:
+    def _open(self, address: tuple[str, int], timeout_s: float = DEFAULT_TIMEOUT_S) -> Connection:
         tls = tls_context(self._login.protocol, self.subject.ca_file) if self._login else None
         entrance = None if self._login else self.subject.entrance
         connection = Connection(
@@ -189,24 +190,23 @@ class Brokers:
         return tls_context("SSL", self.subject.ca_file)
 
     def reconnect(self) -> None:
-        """The broker was away: what was known of connections and coordinators is forgotten."""
-        for connection in self._kept.values():
+        """Drop the cached connections and coordinators after a restart."""
+        for connection in self._cached.values():
             connection.close()
-        self._kept.clear()
+        self._cached.clear()
         self._coordinators.clear()
 
     def close(self) -> None:
-        """All connections."""
         for child in self._children:
             child.close()
         for connection in self._opened:
             connection.close()
 
-    # --- where things are
+    # --- routing
 
     @property
-    def _entry(self) -> tuple[str, int]:
-        """The address that was given, of the listener in use."""
+    def _bootstrap(self) -> tuple[str, int]:
+        """The bootstrap address of the listener in use."""
         return (
             self.subject.address
             if self._login is None
@@ -215,47 +215,47 @@ class Brokers:
 
     @cached_property
     def nodes(self) -> dict[int, tuple[str, int]]:
-        """Broker id -> address, of the listener in use."""
+        """The address of each broker ID, on the listener in use."""
         if self._login is None or len(self.subject.nodes) == 1:
-            return dict.fromkeys(self.subject.nodes, self._entry) if self._login else self.subject.nodes
+            return dict.fromkeys(self.subject.nodes, self._bootstrap) if self._login else self.subject.nodes
         request = MetadataRequest(topics=[])
-        answer = self._connection_to(self._entry).ask(request, self.subject.metadata_version)
-        return {broker.node_id: (broker.host, broker.port) for broker in answer.brokers}
+        response = self._connection_to(self._bootstrap).ask(request, self.subject.metadata_version)
+        return {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
 
     @property
     def home(self) -> int:
-        """The broker that leads the partitions of the topics made here."""
+        """The broker that leads all partitions that this case creates."""
         return sorted(self.nodes)[self.number % len(self.nodes)]
 
     def _address(self, request: Any, to: int | None) -> tuple[str, int]:
         if to is None and request is not None and len(self.nodes) > 1:
-            to = self._guide.node_of(request)
+            to = self._router.node_of(request)
         return self.nodes[self.home if to is None else to]
 
     def node_of(self, request: Any) -> int | None:
-        """The broker where the request belongs; None: any."""
+        """Return the broker that must handle the request, or None if any can."""
         match place_of(request):
             case Leader(topic, partition):
                 return self.leader(topic, partition)
-            case Coordinator() as place:
-                if place not in self._coordinators:
-                    self._coordinators[place] = self.coordinator(place.key, place.kind)
-                return self._coordinators[place]
+            case Coordinator() as route:
+                if route not in self._coordinators:
+                    self._coordinators[route] = self.coordinator(route.key, route.kind)
+                return self._coordinators[route]
             case CommonCoordinator(kind):
-                return self._homes.get(kind)
+                return self._common_coordinators.get(kind)
             case Controller():
                 return self.subject.controller
         return None
 
     def leader(self, topic: Topic | str | bytes, partition: int = 0) -> int | None:
-        """The broker that leads a partition now (name, id or Topic); None if there is none."""
+        """Return the partition's current leader, if it has one. `topic` can also be a name or an ID."""
         key = topic.name if isinstance(topic, Topic) else topic
-        wanted = (
+        requested = (
             MetadataRequestTopic(name=key)
             if isinstance(key, str)
             else MetadataRequestTopic(topic_id=bytes(key), name=None)
         )
-        (found,) = self._metadata([wanted]).topics
+        (found,) = self._metadata([requested]).topics
         for row in found.partitions:
             if row.partition_index == partition and row.leader_id >= 0:
                 return int(row.leader_id)
@@ -267,16 +267,22 @@ class Brokers:
         return self._connection_to(address).ask(request, self.subject.metadata_version)
 
     def coordinator(self, key: str, kind: int = GROUP) -> int:
-        """The broker that coordinates a group (0), transactional id (1) or share group key (2), once there is one."""
+        """Wait until the key has a coordinator of this type (GROUP, TRANSACTION or SHARE), and return its broker ID."""
 
-        def look() -> int | None:
+        def find() -> int | None:
             request = FindCoordinatorRequest(key=key, key_type=kind, coordinator_keys=[key])
             version = self.subject.version(FindCoordinatorRequest)
-            answer = self._connection_to(self._address(None, None)).ask(request, version)
-            row = answer.coordinators[0] if version >= 4 else answer
-            assert row.error_code in (0, *STARTING), f"FindCoordinator: {ErrorCode(row.error_code)!r}"
+            response = self._connection_to(self._address(None, None)).ask(request, version)
+            row = response.coordinators[0] if version >= 4 else response
+            assert row.error_code in (0, *COORDINATOR_NOT_READY), (
+                f"FindCoordinator: {ErrorCode(row.error_code)!r}"
+            )
             return None if row.error_code else int(row.node_id)
 
-        found = eventually(lambda: (node := look()) is not None and (node,))
+        found = eventually(lambda: (node := find()) is not None and (node,))
         assert found
         return found[0]
+
+
+# Former name, kept for third-party cases.
+STARTING = COORDINATOR_NOT_READY

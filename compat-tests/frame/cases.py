@@ -1,15 +1,8 @@
-"""A case: one statement about what a Kafka-compatible broker does, as a pytest function.
+"""The `case` decorator, and the exceptions that skip a check.
 
-    @case(OffsetCommitRequest, versions="2-9", feature="classic groups", why="KIP-345; GroupCoordinator")
-    def test_unknown_member(kafka: Kafka, version: int) -> None:
-        \"\"\"A commit by a member that the group does not have answers UNKNOWN_MEMBER_ID.\"\"\"
-
-At collection it becomes one check for each version in the range that `wire` declares. What the broker announces
-decides at run time whether the check is asked: the outcome is then pass, fail, or one of
-
-* not served: the version, or an API named in `also`, is not announced (or a feature level is missing);
-* not observable: the broker could show it, but a setting, listener or credential that the case needs is absent;
-* other line: the case belongs to the other line of Apache Kafka (3.9, 4.x).
+A case is a pytest function that tests one statement about Kafka's behavior. At collection it expands into one check for
+each API version in its range that `wire` declares. The broker's ApiVersions response decides at run time whether a
+check runs.
 """
 
 from __future__ import annotations
@@ -30,42 +23,42 @@ if TYPE_CHECKING:
 
 LATEST = "latest"
 LINES = ("3.9", "4.x")
-BETWEEN = 4
+SAMPLE_INTERVAL = 4
 
 
-class NotServed(pytest.skip.Exception):
-    """What the check asks for is not announced."""
+class NotSupported(pytest.skip.Exception):
+    """The broker does not advertise an API, version or feature that the check needs."""
 
     verdict = results.NOT_SERVED
 
 
 class NotObservable(pytest.skip.Exception):
-    """A setting, listener or credential that the case needs is absent."""
+    """A setting, listener or credential that the case needs is missing."""
 
     verdict = results.NOT_OBSERVABLE
 
 
 class NotAsked(pytest.skip.Exception):
-    """There is no more time for this check: see haste.py."""
+    """A time limit prevented the check from running (haste.py)."""
 
     verdict = results.NOT_ASKED
 
 
 class ClientCannot(pytest.skip.Exception):
-    """A scenario of stock clients: the library has no such thing."""
+    """The client library lacks a feature that the scenario needs."""
 
     verdict = results.CLIENT_CANNOT
 
 
 class OtherLine(pytest.skip.Exception):
-    """The case belongs to another line of Apache Kafka."""
+    """The case applies only to the other Kafka release line (3.9 or 4.x)."""
 
     verdict = results.OTHER_LINE
 
 
 @dataclass(frozen=True)
 class Case:
-    """What the decorator was told. apis: requests, each asked in every version of `versions`; empty: none in particular."""
+    """The arguments of the `case` decorator."""
 
     apis: tuple[Message, ...]
     versions: str
@@ -77,23 +70,23 @@ class Case:
     differs: str | None
 
     def checks(self) -> Iterator[Check]:
-        """One per API and version; one alone for "latest" and for no API."""
+        """Yield one check per API and version. "latest" yields one per API, and a case without APIs a single one."""
         if not self.apis:
             yield Check(self, None, None)
         for api in self.apis:
             if self.versions == LATEST:
                 yield Check(self, api, None)
                 continue
-            wanted = {"all": api.versions, "flexible": api.flexible}.get(self.versions)
-            if wanted is None:
-                wanted = versions_of(self.versions)
+            selected = {"all": api.versions, "flexible": api.flexible}.get(self.versions)
+            if selected is None:
+                selected = versions_of(self.versions)
             for version in range(api.versions.first, api.versions.last + 1):
-                if version in wanted:
+                if version in selected:
                     yield Check(self, api, version)
 
 
 class Check(NamedTuple):
-    """A case in one version of one API: what is counted. version None: the latest, or no API."""
+    """A case in one version of one API. `version` is None for "latest" and for a case without APIs."""
 
     case: Case
     api: Message | None
@@ -101,48 +94,51 @@ class Check(NamedTuple):
 
     @property
     def id(self) -> str:
-        """How it stands in the name of the test: `v7`, with several APIs `Fetch-v7`."""
+        """The pytest parameter ID: `v7`, or `Fetch-v7` if the case has several APIs."""
         if self.api is None:
             return "broker"
         version = LATEST if self.version is None else f"v{self.version}"
         return version if len(self.case.apis) == 1 else f"{api_name(self.api)}-{version}"
 
     def is_between(self, function: str) -> bool:
-        """Whether a run over some versions leaves it out: it asks the lowest and the highest version of a case, and every
-        fourth of the others. Each function begins elsewhere, so that all of them together ask every version.
+        """Return whether `--case-versions=some` omits this check.
+
+        Such a run keeps a case's lowest and highest version and every fourth in between. The offset depends on the
+        function's name, so that the cases together cover every version.
         """
         if self.api is None or self.version is None:
             return False
         versions = [check.version for check in self.case.checks() if check.api is self.api]
         if self.version in (versions[0], versions[-1]):
             return False
-        return (self.version + zlib.crc32(function.encode())) % BETWEEN != 0
+        return (self.version + zlib.crc32(function.encode())) % SAMPLE_INTERVAL != 0
 
     def resolve(self, subject: Subject) -> Check:
-        """The check with its version settled for this broker.
-
-        Raises: OtherLine, NotServed, NotObservable.
-        """
+        """Return the check with a concrete version, or raise a skip exception if it cannot run on this broker."""
         case, api, version = self
         if case.line is not None and case.line != (subject.line or "4.x"):
-            raise OtherLine(f"belongs to the {case.line} line of Apache Kafka", _use_item_location=True)
-        for wanted in (*((api,) if api else ()), *case.also):
-            if wanted.key not in subject.announced:
-                raise NotServed(f"{api_name(wanted)} is not announced", _use_item_location=True)
+            raise OtherLine(f"applies only to Apache Kafka {case.line}", _use_item_location=True)
+        for required in (*((api,) if api else ()), *case.also):
+            if required.key not in subject.announced:
+                raise NotSupported(
+                    f"the broker does not advertise {api_name(required)}", _use_item_location=True
+                )
         if api is not None:
             version = subject.version(api) if version is None else version
             if not subject.announces(api, version):
-                raise NotServed(f"{api_name(api)} v{version} is not announced", _use_item_location=True)
+                raise NotSupported(
+                    f"the broker does not advertise {api_name(api)} v{version}", _use_item_location=True
+                )
         for need in case.needs:
             if not need.served(subject):
-                raise NotServed(f"{need} is not announced", _use_item_location=True)
+                raise NotSupported(f"the broker does not advertise {need}", _use_item_location=True)
             if (lack := need.lack(subject)) is not None:
                 raise NotObservable(lack, _use_item_location=True)
         return Check(case, api, version)
 
 
 def api_name(message: Message) -> str:
-    """The API's name: `Fetch` of FetchRequest and FetchResponse."""
+    """Return the API's name, such as `Fetch` for FetchRequest and FetchResponse."""
     return message.name.removesuffix("Request").removesuffix("Response")
 
 
@@ -156,30 +152,36 @@ def case(
     line: str | None = None,
     differs: str | None = None,
 ) -> Callable[[Callable[..., None]], Any]:
-    """Marks a test function as a case.
+    """Mark a test function as a case.
 
-    apis: the requests that it is about; with several, the function takes `api` and is asked for each of them.
-    versions: "2-9", "4+", "all", "flexible" (those with tagged fields), or "latest" (one check, in the highest version that
-    the broker announces).
-    feature: the part of Kafka that it belongs to, in the report's words ("classic groups", "transactions", "records").
-    why: the KIP or the class of Kafka that says so. also: further requests that it sends, in any version.
-    needs: see conformance.needs. line: "3.9" or "4.x" where Kafka itself differs between them at one version.
-    differs: the name in docs/differences.md, where the case accepts what pykbroker does better.
+    Args:
+        apis: The requests under test. With several, the function takes the `api` fixture.
+        feature: The heading under which the report groups the case, such as "classic groups".
+        why: The KIP or Kafka class that specifies the behavior.
+        versions: "2-9", "4+", "all", "flexible", or "latest" for the highest advertised version only.
+        also: Other requests that the case sends, in any version.
+        needs: Further preconditions (needs.py).
+        line: "3.9" or "4.x", if the case applies to only one Kafka release line.
+        differs: The entry in docs/differences.md, if the case also accepts pykbroker's different behavior.
     """
     if not why or not feature:
-        raise TypeError("a case names its feature and says why")
+        raise TypeError("a case requires non-empty `feature` and `why` arguments")
     if line not in (None, *LINES):
-        raise TypeError(f"the lines of Kafka are {LINES}, not {line!r}")
+        raise TypeError(f"`line` must be one of {LINES}, not {line!r}")
     for api in (*apis, *also):
         if api.kind != "request":
-            raise TypeError(f"a case is about requests; {api.name} is a {api.kind}")
-    made = Case(apis, versions, feature, why, also, needs, line, differs)
-    if not list(made.checks()):
+            raise TypeError(f"a case takes requests, but {api.name} is a {api.kind}")
+    declared = Case(apis, versions, feature, why, also, needs, line, differs)
+    if not list(declared.checks()):
         raise TypeError(f"no version of {', '.join(api.name for api in apis)} is in {versions!r}")
 
     def mark(function: Callable[..., None]) -> Any:
         if not function.__doc__:
-            raise TypeError(f"{function.__name__}: the docstring says what is expected")
-        return pytest.mark.case.with_args(made)(function)
+            raise TypeError(f"{function.__name__} needs a docstring that states the expected behavior")
+        return pytest.mark.case.with_args(declared)(function)
 
     return mark
+
+
+# Former name, kept for third-party cases.
+NotServed = NotSupported

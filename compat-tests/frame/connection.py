@@ -1,14 +1,12 @@
-"""One connection to a broker: whole requests, or whatever bytes a case wants to send.
+"""A connection to a broker, for pipelined requests or raw bytes.
 
     connection = kafka.connection()
-    first = connection.send(FetchRequest(...), 12)       # not waiting: requests may be pipelined
+    connection.send(FetchRequest(...), 12)
     connection.send(MetadataRequest(), 9)
-    answer = connection.receive()                        # answers come in the order of the requests
-    connection.send_raw(b"\\x00\\x00\\x00\\x08...")
-    assert connection.wait_closed()
+    response = connection.receive()  # Responses arrive in request order.
 
-Every answer is checked before a case sees it: its correlation id is that of the oldest request without answer, its header
-has the version that belongs to the request's, its body is what the schema of the version says, and nothing stands behind it.
+Every response is validated before a case sees it: the correlation ID must be that of the oldest outstanding request,
+header and body must match the version's schema, and no bytes may follow.
 """
 
 from __future__ import annotations
@@ -25,24 +23,24 @@ from pykbroker_conformance.frame.messages import frame, message_of, parse_answer
 from wire.errors import WireError
 from wire.schema import Message
 
-ANSWER_TIMEOUT_S = 15.0
-LARGEST_ANSWER = 128 * 1024 * 1024
+RESPONSE_TIMEOUT_S = 15.0
+MAX_RESPONSE_BYTES = 128 * 1024 * 1024
 
 
-class NoAnswer(AssertionError):
-    """Nothing, or not all of an answer, came in time."""
+class NoResponse(AssertionError):
+    """No complete response arrived in time."""
 
 
 class Closed(AssertionError):
-    """The broker closed the connection where an answer was due."""
+    """The broker closed the connection instead of responding."""
 
 
-class WrongAnswer(AssertionError):
-    """An answer that is not in the right schema, or not the one that was due."""
+class InvalidResponse(AssertionError):
+    """The response does not match its schema or its request."""
 
 
 class Sent(NamedTuple):
-    """A request on its way."""
+    """An in-flight request."""
 
     correlation_id: int
     message: Message
@@ -51,14 +49,11 @@ class Sent(NamedTuple):
 
 
 Entrance = Callable[[tuple[str, int]], socket.socket]
-"""Opens a connection to an address, with TLS and a login if the broker wants them."""
+"""A function that connects to an address, with TLS and SASL if required."""
 
 
 class Connection:
-    """To one address. `default_version(message)` says the version for requests that name none.
-
-    entrance: how it is opened, if not in the clear or by `tls`.
-    """
+    """A blocking connection. If `entrance` is given, it opens the socket and `tls` is ignored."""
 
     def __init__(
         self,
@@ -68,7 +63,7 @@ class Connection:
         *,
         tls: ssl.SSLContext | None = None,
         entrance: Entrance | None = None,
-        timeout_s: float = ANSWER_TIMEOUT_S,
+        timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> None:
         if entrance is None:
             sock = socket.create_connection(address, timeout=timeout_s)
@@ -87,7 +82,7 @@ class Connection:
 
     @property
     def waiting(self) -> int:
-        """Requests that were sent and not answered yet."""
+        """The number of outstanding requests."""
         return len(self._waiting)
 
     def ask(
@@ -99,8 +94,8 @@ class Connection:
         correlation_id: int | None = None,
         client_id: str | None = "conformance",
     ) -> Any:
-        """The answer to one request; nothing else may be on its way. Raises: NoAnswer, Closed, WrongAnswer."""
-        assert not self._waiting, "ask() while answers are due: use send() and receive()"
+        """Send a request and return its response. No other request may be outstanding."""
+        assert not self._waiting, "ask() with outstanding requests: use send() and receive()"
         self.send(request, version, correlation_id=correlation_id, client_id=client_id)
         return self.receive(timeout_s=timeout_s)
 
@@ -115,7 +110,7 @@ class Connection:
         header_tags: bytes = b"",
         trailing: bytes = b"",
     ) -> Sent:
-        """Send and go on. answered=False: no answer will come (acks=0). The rest as in `messages.frame`."""
+        """Send a request without waiting. Pass `answered=False` for acks=0; see `frame` for the other options."""
         message = message_of(request)
         version = self._default_version(message) if version is None else version
         if correlation_id is None:
@@ -124,7 +119,7 @@ class Connection:
         data = frame(request, version, correlation_id, client_id, header_tags=header_tags, trailing=trailing)
         exchange = Exchange(self.peer, self._trace.now_s(), data, request, version)
         if not answered:
-            exchange.note = "no answer is due"
+            exchange.note = "no response is expected"
         sent = Sent(correlation_id, message, version, self._trace.add(exchange))
         if answered:
             self._waiting.append(sent)
@@ -132,18 +127,17 @@ class Connection:
         return sent
 
     def receive(self, *, timeout_s: float | None = None, as_version: int | None = None) -> Any:
-        """The answer to the oldest request that has none yet.
+        """Return the response to the oldest outstanding request, or raise NoResponse, Closed or InvalidResponse.
 
-        as_version: the version that it is written in, if not the request's (ApiVersions answers a version that it does not
-        know in v0). Raises: NoAnswer, Closed, WrongAnswer.
+        `as_version` overrides the response's version: ApiVersions rejects an unknown version with a v0 response.
         """
-        assert self._waiting, "nothing was asked"
+        assert self._waiting, "no request is outstanding"
         sent = self._waiting[0]
         exchange = sent.exchange
         version = sent.version if as_version is None else as_version
         try:
             data = self.receive_frame(timeout_s=timeout_s)
-        except (NoAnswer, Closed) as error:
+        except (NoResponse, Closed) as error:
             exchange.note = str(error)
             raise
         self._waiting.popleft()
@@ -152,32 +146,31 @@ class Connection:
             correlation_id, exchange.response = parse_answer(sent.message, version, data)
             exchange.version = version
             assert correlation_id == sent.correlation_id, (
-                f"the answer has correlation id {correlation_id}, the request {sent.correlation_id}"
+                f"expected correlation ID {sent.correlation_id}, got {correlation_id}"
             )
         except (WireError, AssertionError) as error:
-            exchange.note = f"{sent.message.name} v{version} is answered wrongly: {error}"
-            raise WrongAnswer(exchange.note) from None
+            exchange.note = f"invalid response to {sent.message.name} v{version}: {error}"
+            raise InvalidResponse(exchange.note) from None
         return exchange.response
 
     def send_raw(self, data: bytes) -> None:
-        """Bytes as they are, length included if there is to be one."""
+        """Send bytes as they are, without adding a length prefix."""
         self._trace.add(Exchange(self.peer, self._trace.now_s(), data, note="raw bytes"))
         self._sock.sendall(data)
 
     def receive_bytes(self, count: int) -> bytes:
-        """So many bytes, whatever they are. Raises: NoAnswer, Closed."""
         self._fill(count, time.monotonic() + self._timeout_s)
         data = bytes(self._buffer[:count])
         del self._buffer[:count]
         return data
 
     def receive_frame(self, *, timeout_s: float | None = None) -> bytes:
-        """One frame, without its length and not looked into. Raises: NoAnswer, Closed."""
+        """Return the next frame, unparsed and without its length prefix."""
         deadline = time.monotonic() + (self._timeout_s if timeout_s is None else timeout_s)
         self._fill(4, deadline)
         size = int.from_bytes(self._buffer[:4], "big", signed=True)
-        if not 4 <= size <= LARGEST_ANSWER:
-            raise WrongAnswer(f"the answer announces {size} bytes")
+        if not 4 <= size <= MAX_RESPONSE_BYTES:
+            raise InvalidResponse(f"invalid response size: {size} bytes")
         self._fill(4 + size, deadline)
         data = bytes(self._buffer[4 : 4 + size])
         del self._buffer[: 4 + size]
@@ -186,11 +179,11 @@ class Connection:
     def _fill(self, size: int, deadline: float) -> None:
         while len(self._buffer) < size:
             if not self._read_more(deadline - time.monotonic()):
-                have = f" after {len(self._buffer)} of {size} bytes" if self._buffer else ""
-                raise NoAnswer(f"no answer in time{have}")
+                progress = f" after {len(self._buffer)} of {size} bytes" if self._buffer else ""
+                raise NoResponse(f"timed out waiting for a response{progress}")
 
     def _read_more(self, timeout_s: float) -> bool:
-        """More bytes came; False: not in time. Raises: Closed."""
+        """Read into the buffer, and return False on timeout."""
         self._sock.settimeout(max(timeout_s, 0.001))
         try:
             data = self._sock.recv(65536)
@@ -206,7 +199,7 @@ class Connection:
         return True
 
     def wait_closed(self, timeout_s: float = 10.0) -> bool:
-        """Whether the broker closes the connection in time, without a further byte."""
+        """Return whether the broker closes the connection in time without sending anything more."""
         try:
             self._read_more(timeout_s)
         except Closed:
@@ -214,18 +207,17 @@ class Connection:
         return False
 
     def silent(self, for_s: float) -> bool:
-        """Whether nothing comes, and the connection stays, for so long."""
+        """Return whether the connection stays open and receives nothing for this long."""
         try:
             return not self._buffer and not self._read_more(for_s)
         except Closed:
             return False
 
     def half_close(self) -> None:
-        """Nothing more will be sent; answers can still come."""
         self._sock.shutdown(socket.SHUT_WR)
 
     def reset(self) -> None:
-        """Close so that the broker sees a reset, not an orderly end."""
+        """Close the connection with a TCP reset."""
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
         self.close()
 
@@ -237,3 +229,8 @@ class Connection:
 
     def __exit__(self, *exc: object) -> None:
         self.close()
+
+
+# Former names, kept for third-party cases.
+NoAnswer = NoResponse
+WrongAnswer = InvalidResponse

@@ -1,10 +1,8 @@
-"""Members of groups of the new consumer protocol (KIP-848).
+"""Members of groups that use the consumer protocol (KIP-848), which join and reconcile through heartbeats.
 
-    first = Consumer(kafka, kafka.group(), topic)
-    first.join()
-    assert first.settle() == {topic.id: [0, 1]}      # heartbeats until it has what the broker wants it to have
-
-A member joins and reconciles by heartbeats alone: it says what it owns, the broker what it should own.
+member = Consumer(kafka, kafka.group(), topic)
+member.join()
+assert member.settle() == {topic.id: [0, 1]}
 """
 
 from __future__ import annotations
@@ -17,19 +15,18 @@ from pykbroker_conformance.frame.needs import Feature
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, TopicPartitions
 
-NEW_GROUPS = (Feature("group.version"),)  # 3.9 announces the APIs also where it does not serve them
+CONSUMER_GROUPS = (Feature("group.version"),)  # Kafka 3.9 advertises the APIs even when they are disabled.
 JOIN, LEAVE, LEAVE_STATIC = 0, -1, -2  # member epochs
 
 Partitions = dict[bytes, list[int]]
 
 
 def partitions_of(assignment: Any) -> Partitions:
-    """Topic id -> partitions, of an Assignment."""
     return {bytes(row.topic_id): sorted(row.partitions) for row in assignment.topic_partitions}
 
 
 class Consumer:
-    """One member. owned: what it holds and says so; epoch: as the broker told it last."""
+    """A group member. `owned` holds the partitions that it reports as its own."""
 
     def __init__(
         self,
@@ -52,30 +49,28 @@ class Consumer:
         self.interval_ms = 0
 
     def heartbeat(self, **changes: Any) -> Any:
-        """A heartbeat that says only what it must, and `changes`; the answer is remembered unless it is an error."""
+        """Send a minimal heartbeat with `changes`, and apply the response if it succeeds."""
         fields = {"group_id": self.group, "member_id": self.id, "member_epoch": self.epoch} | changes
-        answer = self.kafka.ask(ConsumerGroupHeartbeatRequest(**fields))
-        if answer.error_code == 0 and answer.member_epoch >= 0:
+        response = self.kafka.ask(ConsumerGroupHeartbeatRequest(**fields))
+        if response.error_code == 0 and response.member_epoch >= 0:
             self.id, self.epoch, self.interval_ms = (
-                answer.member_id,
-                answer.member_epoch,
-                answer.heartbeat_interval_ms,
+                response.member_id,
+                response.member_epoch,
+                response.heartbeat_interval_ms,
             )
-            if answer.assignment is not None:
-                self.owned = partitions_of(answer.assignment)
-        return answer
+            if response.assignment is not None:
+                self.owned = partitions_of(response.assignment)
+        return response
 
     def full_heartbeat(self, **changes: Any) -> Any:
-        """A heartbeat that says all."""
         return self.heartbeat(**self.fields | {"topic_partitions": owned_rows(self.owned)} | changes)
 
     def join(self, **changes: Any) -> Any:
-        """The first heartbeat, or one to begin anew."""
         self.epoch, self.owned = JOIN, {}
         return self.full_heartbeat(**changes)
 
     def settle(self, until: Partitions | None = None, epoch: int = 1) -> Partitions:
-        """Heartbeats, owning what was assigned, until it owns `until` (None: whatever stays), from this epoch on."""
+        """Send heartbeats until the member has reached `epoch` and owns `until`, or by default a stable assignment."""
 
         def beat() -> Any:
             before = self.owned
@@ -94,7 +89,7 @@ def owned_rows(owned: Partitions) -> list[Any]:
 
 
 def joined(kafka: Kafka, *topics: Topic, group: str | None = None, **options: Any) -> Consumer:
-    """The only member of a fresh group, with all partitions of its topics, which the coordinator knows by now."""
+    """Return the only member of a new group, once it owns all partitions of its topics."""
     member = Consumer(kafka, group or kafka.group(), *topics, **options)
     assert member.join().error_code == 0
     member.settle({topic.id: list(range(topic.partitions)) for topic in topics})
@@ -102,6 +97,9 @@ def joined(kafka: Kafka, *topics: Topic, group: str | None = None, **options: An
 
 
 def described(kafka: Kafka, group: str) -> Any:
-    """The group's row of ConsumerGroupDescribe."""
     (row,) = kafka.ask(ConsumerGroupDescribeRequest(group_ids=[group])).groups
     return row
+
+
+# Former name, kept for third-party cases.
+NEW_GROUPS = CONSUMER_GROUPS

@@ -1,4 +1,4 @@
-"""The way into a broker that wants TLS or a login of everybody: by the settings that clients have for it."""
+"""Connections to a broker that requires TLS or SASL, configured by --command-config."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from pykbroker_conformance.frame.connection import Entrance
 
 
 def entrance_by(client_settings: str) -> Entrance:
-    """client_settings: a file with Kafka's names or librdkafka's. Raises: ConfigError, StartError."""
+    """Return a connector for a client settings file in Java or librdkafka style."""
     connect = way_in(read_client_settings(client_settings))
     return lambda address: connect(*address).detach()

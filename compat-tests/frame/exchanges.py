@@ -1,7 +1,4 @@
-"""The trace of a case: what was sent and what came, in fields and in hex, with times.
-
-Every connection of a case writes into one Trace; a failure's report shows the last exchanges.
-"""
+"""The trace of a case's requests and responses, formatted for failure reports."""
 
 from __future__ import annotations
 
@@ -14,49 +11,49 @@ from wire.errors import ErrorCode
 from wire.records.batch import CorruptBatch, InvalidRecord, iterate_batches
 from wire.schema import Array, Group, WireStruct
 
-KEPT = 40  # exchanges that a trace keeps
-SHOWN = 8  # exchanges that a report shows
-HEX_BYTES = 768  # bytes of each that a report shows
-WHOLE_BYTES = 4096  # of the one exchange that a report shows whole, if it is no longer
-READ_BYTES = 1 << 20  # of a message that is put into words
-LINES, COLUMNS = 150, 300  # of these words, as a report shows them
+MAX_TRACED = 40
+MAX_REPORTED = 8
+MAX_HEX_DUMP_BYTES = 768
+WHOLE_BYTES = 4096  # Limit for the one exchange that a report shows in full.
+MAX_FORMATTED_BYTES = 1 << 20  # Larger messages are not formatted field by field.
+LINES, COLUMNS = 150, 300  # Limits for a formatted message.
 
 
 @dataclass
 class Exchange:
-    """One request and its answer; either may be raw bytes without an object, and an answer may be missing."""
+    """A request and its response, if any. Either may be raw bytes without a parsed object."""
 
-    peer: str  # which connection, and to whom
-    sent_at_s: float  # since the case began
+    peer: str
+    sent_at_s: float  # Relative to the start of the case.
     sent: bytes
     request: Any = None
     version: int | None = None
     received: bytes | None = None
     response: Any = None
     answered_at_s: float | None = None
-    note: str = ""  # what went wrong with the answer
+    note: str = ""  # What was wrong with the response.
 
     @property
     def key(self) -> int:
-        """Of the API, as the bytes say."""
+        """The API key in the sent bytes."""
         return int.from_bytes(self.sent[4:6], "big", signed=True)
 
     def whole(self) -> dict[str, str]:
-        """All bytes in hex, of a message that is not too long for a report."""
+        """Return both messages in hex, with "" for one that is too large."""
         both = {"sent": self.sent, "received": self.received or b""}
         return {name: data.hex() if len(data) <= WHOLE_BYTES else "" for name, data in both.items()}
 
     def shown(self) -> dict[str, Any]:
-        """Plain data for the reports."""
+        """Return the exchange as it appears in the JSON report."""
         return {
             "peer": self.peer,
             "sent_at_ms": round(self.sent_at_s * 1000, 1),
             "answered_after_ms": None
             if self.answered_at_s is None
             else round((self.answered_at_s - self.sent_at_s) * 1000, 1),
-            "request": in_words(self.request, self.version, self.sent) or "(raw bytes)",
+            "request": format_message(self.request, self.version, self.sent) or "(raw bytes)",
             "sent_hex": hex_dump(self.sent),
-            "response": in_words(self.response, self.version, self.received or b""),
+            "response": format_message(self.response, self.version, self.received or b""),
             "received_hex": "" if self.received is None else hex_dump(self.received),
             "note": self.note,
         }
@@ -64,10 +61,10 @@ class Exchange:
 
 @dataclass
 class Trace:
-    """What all connections of one case did, in order."""
+    """The most recent exchanges of all connections of one case."""
 
     started_s: float = field(default_factory=time.monotonic)
-    exchanges: deque[Exchange] = field(default_factory=lambda: deque(maxlen=KEPT))
+    exchanges: deque[Exchange] = field(default_factory=lambda: deque(maxlen=MAX_TRACED))
 
     def now_s(self) -> float:
         return time.monotonic() - self.started_s
@@ -77,41 +74,40 @@ class Trace:
         return exchange
 
     def shown(self, about: int | None = None) -> list[dict[str, Any]]:
-        """about: key of the API that the case asks about: its last exchange shows what is wrong, and is there whole."""
-        last = list(self.exchanges)[-SHOWN:]
-        found = [exchange.shown() for exchange in last]
-        telling = [place for place, exchange in enumerate(last) if about is None or exchange.key == about]
+        """Return the last exchanges for the report, with the full bytes of the last one whose API key is `about`."""
+        last = list(self.exchanges)[-MAX_REPORTED:]
+        entries = [exchange.shown() for exchange in last]
+        matching = [index for index, exchange in enumerate(last) if about is None or exchange.key == about]
         if last:
-            place = telling[-1] if telling else -1
-            found[place] |= last[place].whole()
-        return found
+            index = matching[-1] if matching else -1
+            entries[index] |= last[index].whole()
+        return entries
 
 
 def hex_dump(data: bytes) -> str:
-    """Lines of sixteen bytes: position, hex, ASCII."""
     lines = []
-    for start in range(0, min(len(data), HEX_BYTES), 16):
+    for start in range(0, min(len(data), MAX_HEX_DUMP_BYTES), 16):
         part = data[start : start + 16]
         text = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in part)
         lines.append(f"{start:04x}  {part.hex(' '):47}  {text}")
-    if len(data) > HEX_BYTES:
-        lines.append(f"... {len(data)} bytes in all")
+    if len(data) > MAX_HEX_DUMP_BYTES:
+        lines.append(f"... {len(data)} bytes in total")
     return "\n".join(lines)
 
 
-def in_words(obj: Any, version: int | None, data: bytes) -> str:
-    """The fields of a message, cut where it is long: a report has hundreds of them. obj None: nothing."""
+def format_message(obj: Any, version: int | None, data: bytes) -> str:
+    """Format a message's fields, truncated because a report can hold hundreds of messages."""
     if obj is None:
         return ""
-    if len(data) > READ_BYTES:
+    if len(data) > MAX_FORMATTED_BYTES:
         return f"{obj._group.name}, {len(data)} bytes"
     lines = fields(obj, version).splitlines()
     shown = [line if len(line) <= COLUMNS else f"{line[:COLUMNS]} ..." for line in lines[:LINES]]
-    return "\n".join([*shown, f"... {len(lines)} lines in all"] if len(lines) > LINES else shown)
+    return "\n".join([*shown, f"... {len(lines)} lines in total"] if len(lines) > LINES else shown)
 
 
 def fields(obj: Any, version: int | None) -> str:
-    """A message as an indented list of the fields that its version has."""
+    """Format a message as an indented list of the fields in its version."""
     group = obj._group
     head = group.name if version is None else f"{group.name} v{version}"
     return "\n".join([head, *_struct_lines(group, obj, version, "  ")])
@@ -168,6 +164,5 @@ def _batches(data: bytes) -> str:
 
 
 def error_name(code: int) -> str:
-    """`25 UNKNOWN_MEMBER_ID`."""
     known = ErrorCode(code)  # type: ignore[call-arg]
-    return f"{code} {known.name}" if known == code else f"{code} (no error code of Kafka's)"
+    return f"{code} {known.name}" if known == code else f"{code} (not a Kafka error code)"

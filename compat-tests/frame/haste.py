@@ -1,13 +1,13 @@
-"""Haste, for a broker that may hang: `--hasty SECONDS`, and `--minutes MINUTES` for a run that has to end.
+"""Time limits for a broker that may hang: `--check-timeout` for each check, and `--minutes` for the run.
 
-With the first, a check has that long. A case that failed slowly in one version (it took half of that, so it waited for
-something that did not come) is not asked in the others: they would wait for the same. With the second, no check begins after
-that time. What is left out ends as "not asked", apart from what failed.
+If a check fails after more than half its timeout, the other versions of its case are not run, because they would wait
+for the same thing.
 """
 
 from __future__ import annotations
 
 import _thread
+import argparse
 import signal
 import threading
 import time
@@ -20,22 +20,21 @@ from pykbroker_conformance.frame.cases import NotAsked
 
 
 def add_options(group: pytest.OptionGroup) -> None:
-    """`--hasty`, `--minutes`."""
     group.addoption(
-        "--hasty",
+        "--check-timeout",
         type=float,
         metavar="SECONDS",
-        help="no check takes longer, and a case that failed slowly is not asked again",
+        help="fail a check after this time, and skip the other versions of a case that failed slowly",
     )
+    group.addoption("--hasty", dest="check_timeout", type=float, help=argparse.SUPPRESS)
     group.addoption(
-        "--minutes", type=float, metavar="MINUTES", help="checks that did not begin by then are not asked"
+        "--minutes", type=float, metavar="MINUTES", help="skip the checks that have not started by then"
     )
 
 
 def configure(config: pytest.Config) -> None:
-    """Become hasty, if it is asked for."""
-    if limit_s := config.getoption("--hasty"):
-        config.pluginmanager.register(Haste(limit_s), "conformance-haste")
+    if limit_s := config.getoption("--check-timeout"):
+        config.pluginmanager.register(CheckTimeout(limit_s), "conformance-haste")
         if not hasattr(signal, "SIGALRM"):
             config.pluginmanager.register(Interruptions(), "conformance-interruptions")
     if minutes := config.getoption("--minutes"):
@@ -43,31 +42,31 @@ def configure(config: pytest.Config) -> None:
 
 
 class Deadline:
-    """The pytest plugin that ends a run, and each of its workers, in good order. The time begins with the first check."""
+    """A plugin that skips all remaining checks once `time_s` has passed since the first one."""
 
     def __init__(self, time_s: float) -> None:
         self._time_s = time_s
-        self._begun_s: float | None = None
+        self._started_s: float | None = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self) -> None:
         now_s = time.monotonic()
-        if self._begun_s is None:
-            self._begun_s = now_s
-        elif now_s > self._begun_s + self._time_s:
-            raise NotAsked("the run had no more time", _use_item_location=True)
+        if self._started_s is None:
+            self._started_s = now_s
+        elif now_s > self._started_s + self._time_s:
+            raise NotAsked("the run reached its time limit (--minutes)", _use_item_location=True)
 
 
-class Haste:
-    """The pytest plugin. limit_s: seconds that a check may take."""
+class CheckTimeout:
+    """A plugin that limits the duration of each check."""
 
     def __init__(self, limit_s: float) -> None:
         self._limit_s = limit_s
-        self._slow: set[str] = set()  # cases that failed slowly
+        self._slow: set[str] = set()  # Cases that failed slowly.
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         for item in items:
-            item.add_marker(pytest.mark.timeout(self._limit_s, func_only=True))  # not while it is reported
+            item.add_marker(pytest.mark.timeout(self._limit_s, func_only=True))  # Reporting does not count.
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
@@ -83,24 +82,24 @@ class Haste:
 
 
 class Interruptions:
-    """The pytest plugin that ends a check in time on Windows, where pytest-timeout would end the whole run.
+    """A plugin that times out a check on Windows, where pytest-timeout would abort the whole run.
 
-    What the check calls then, as a read from a socket, has an end of its own.
+    It cannot interrupt a blocking call, such as a socket read, so these need their own timeouts.
     """
 
     def __init__(self) -> None:
         self._timer = threading.Timer(0, lambda: None)
-        self._before: Any = None
+        self._previous_handler: Any = None
         self._is_running = False
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_timeout_set_timer(self, settings: Any) -> bool:
         def fail(*_: object) -> None:
             if self._is_running:
-                pytest.fail(f"it took more than {settings.timeout:g} s")
+                pytest.fail(f"timed out after {settings.timeout:g} s")
 
         self._is_running = True
-        self._before = signal.signal(signal.SIGTERM, fail)  # which nobody can send there
+        self._previous_handler = signal.signal(signal.SIGTERM, fail)  # Windows never delivers SIGTERM itself.
         self._timer = threading.Timer(settings.timeout, _thread.interrupt_main, [signal.SIGTERM])
         self._timer.start()
         return True
@@ -110,10 +109,9 @@ class Interruptions:
         self._is_running = False
         self._timer.cancel()
         self._timer.join()
-        signal.signal(signal.SIGTERM, self._before)
+        signal.signal(signal.SIGTERM, self._previous_handler)
         return True
 
 
 def _case(item: pytest.Item) -> str:
-    """The test's name without its version."""
     return item.nodeid.partition("[")[0]

@@ -1,4 +1,4 @@
-"""Before and after a run: users that the credentials name, and what is left on a broker that is not ours."""
+"""Setup before a run, and cleanup after it."""
 
 from __future__ import annotations
 
@@ -18,35 +18,33 @@ from wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
 from wire.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 
 MECHANISM_NUMBERS = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
-ITERATIONS = 4096  # the least that Kafka takes
+ITERATIONS = 4096  # Kafka's minimum.
 
 
 def ensure_scram_users(subject: Subject) -> None:
-    """Gives the broker the SCRAM credentials of the accounts, where it lacks them and can be told.
-
-    Raises: AssertionError if it refuses them.
-    """
+    """Create the missing SCRAM credentials of the accounts, if the broker supports AlterUserScramCredentials."""
     kafka = Kafka(subject)
     try:
-        wanted = {
+        required = {
             (user, mechanism)
             for user, account in subject.accounts.items()
             for mechanism in account.mechanisms
             if mechanism in HASHES
         }
-        if not wanted or not kafka.announces(AlterUserScramCredentialsRequest):
+        if not required or not kafka.announces(AlterUserScramCredentialsRequest):
             return
-        for user, mechanism in sorted(wanted - _scram_users(kafka)):
+        for user, mechanism in sorted(required - _scram_users(kafka)):
             row = upsertion(user, mechanism, subject.accounts[user])
             (result,) = kafka.ask(AlterUserScramCredentialsRequest(upsertions=[row])).results
-            assert result.error_code == 0, f"SCRAM credentials of {user}: {result.error_message}"
-        eventually(lambda: wanted <= _scram_users(kafka))
+            assert result.error_code == 0, (
+                f"cannot create SCRAM credentials for {user}: {result.error_message}"
+            )
+        eventually(lambda: required <= _scram_users(kafka))
     finally:
         kafka.close()
 
 
 def upsertion(user: str, mechanism: str, account: Account, iterations: int = ITERATIONS) -> object:
-    """The row of AlterUserScramCredentials that gives a user the account's password."""
     salt = os.urandom(16)
     salted = hashlib.pbkdf2_hmac(HASHES[mechanism], account.password.encode(), salt, iterations)
     return ScramCredentialUpsertion(
@@ -60,17 +58,17 @@ def upsertion(user: str, mechanism: str, account: Account, iterations: int = ITE
 
 def _scram_users(kafka: Kafka) -> set[tuple[str, str]]:
     names = {number: mechanism for mechanism, number in MECHANISM_NUMBERS.items()}
-    answer = kafka.ask(DescribeUserScramCredentialsRequest(users=None))
+    response = kafka.ask(DescribeUserScramCredentialsRequest(users=None))
     return {
         (row.user, names[info.mechanism])
-        for row in answer.results
+        for row in response.results
         for info in row.credential_infos
         if info.mechanism in names
     }
 
 
 def clean_up(subject: Subject) -> None:
-    """Deletes the topics and groups that cases made, as far as the broker lets us."""
+    """Delete the topics and groups that cases created, ignoring error codes."""
     kafka = Kafka(subject)
     try:
         if kafka.announces(DeleteGroupsRequest):

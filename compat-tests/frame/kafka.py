@@ -1,18 +1,12 @@
-"""`kafka`: what a case talks to the broker with.
+"""The `kafka` fixture: the client through which a case talks to the broker.
 
-    topic = kafka.topic(partitions=2, cleanup_policy="compact")
-    answer = kafka.ask(ListOffsetsRequest(topics=[...]))
+`ask` routes a request to its leader, coordinator or controller. It sends the API under test in the check's version, and
+other APIs in the highest version that both sides support. All generated names are unique, so cases neither interfere
+nor need to clean up.
 
-`ask` sends one request over a kept connection to the broker that the request belongs to (leader, coordinator, controller)
-and returns the parsed answer, already checked as `connection.py` says. A request of the API that the case is about goes
-out in the check's version, any other in the highest that both sides know; `version=` overrides. Requests are blind to
-versions: a field that a version lacks is left out, so give name and id of a topic both.
-
-Everything has a name of its own, so that cases do not meet; nothing need be cleaned up.
-
-In a cluster each case is at home at one broker: it leads all partitions of the topics that the case makes, so that one
-request can be about several of them. Requests that may go anywhere go there as well. In the same way all groups that a case
-makes have one coordinator, and all transactional ids; these may be other brokers.
+In a cluster, each case has a home broker. It leads all the case's partitions, so that one request can cover several,
+and receives the requests that any broker can handle. Likewise, the case's groups share one coordinator and its
+transactional IDs another.
 """
 
 from __future__ import annotations
@@ -21,12 +15,12 @@ import itertools
 import os
 from typing import Any
 
-from pykbroker_conformance.frame.brokers import STARTING, Brokers, Topic, eventually
-from pykbroker_conformance.frame.cases import NotServed
+from pykbroker_conformance.frame.brokers import COORDINATOR_NOT_READY, Brokers, Topic, eventually
+from pykbroker_conformance.frame.cases import NotSupported
 from pykbroker_conformance.frame.records import batch, records_in
 from pykbroker_conformance.frame.report.results import NO_TOPIC
 from pykbroker_conformance.frame.routing import GROUP, TRANSACTION
-from pykbroker_conformance.frame.security import LoginRefused
+from pykbroker_conformance.frame.security import AuthenticationFailed
 from wire.errors import ErrorCode
 from wire.messages.create_topics import (
     CreatableReplicaAssignment,
@@ -43,41 +37,40 @@ from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicPro
 from wire.records.record import Record
 
 NO_ID = bytes(16)
-LATEST, EARLIEST = -1, -2  # timestamps of ListOffsets
+LATEST, EARLIEST = -1, -2  # Special timestamps of ListOffsets.
 
 _numbers = itertools.count(1)
 
 
 class Kafka(Brokers):
-    """The broker under test, as one case sees it: with topics, groups and records of its own."""
+    """A client that creates topics, groups and records for one case."""
 
-    # --- things to work with
+    # --- resources
 
     def name(self, what: str = "case") -> str:
-        """A name that no other case, worker or run uses."""
+        """Return a name that is unique across cases, workers and runs."""
         return f"{what}-{os.getpid()}-{os.urandom(3).hex()}-{next(_numbers)}"
 
     def topic(
         self, partitions: int = 1, *, replicas: int = 1, name: str | None = None, **configs: Any
     ) -> Topic:
-        """A fresh topic that is led. configs: its settings, `_` for `.`: `max_message_bytes=1000` is max.message.bytes.
+        """Create a topic and wait for its leaders. In `configs`, `max_message_bytes` stands for max.message.bytes.
 
-        A broker without CreateTopics creates it by Metadata, if it is a topic like any other.
+        Without CreateTopics, a topic with default settings is auto-created through Metadata.
         """
         try:
             return self._topic(name or self.name("topic"), partitions, replicas, configs)
-        except LoginRefused:
+        except AuthenticationFailed:
             raise
         except (AssertionError, ValueError) as error:
             raise AssertionError(f"{NO_TOPIC}: {error}") from error
 
     def _topic(self, name: str, partitions: int, replicas: int, configs: dict[str, Any]) -> Topic:
-        """Raises: AssertionError, ValueError."""
         if not self.announces(CreateTopicsRequest):
             if configs or replicas > 1:
-                raise NotServed("CreateTopics is not announced")
+                raise NotSupported("the broker does not advertise CreateTopics")
             self._metadata([MetadataRequestTopic(name=name)], create=True)
-            return self.wait_led(name, partitions)
+            return self.wait_for_leaders(name, partitions)
         settings = [
             CreatableTopicConfig(name=key.replace("_", "."), value=str(value))
             for key, value in configs.items()
@@ -87,16 +80,16 @@ class Kafka(Brokers):
         )
         if len(self.nodes) > 1:
             creation.num_partitions = creation.replication_factor = -1
-            creation.assignments = self._led_at_home(partitions, replicas)
+            creation.assignments = self._home_assignments(partitions, replicas)
         request = CreateTopicsRequest(topics=[creation], timeout_ms=10_000)
-        (made,) = self.ask(request, self.subject.version(CreateTopicsRequest)).topics
-        assert made.error_code == 0, (
-            f"CreateTopics of {name}: {ErrorCode(made.error_code)!r} {made.error_message}"
+        (created,) = self.ask(request, self.subject.version(CreateTopicsRequest)).topics
+        assert created.error_code == 0, (
+            f"CreateTopics of {name}: {ErrorCode(created.error_code)!r} {created.error_message}"
         )
         self.subject.topics.append(name)
-        return self.wait_led(name, partitions)
+        return self.wait_for_leaders(name, partitions)
 
-    def _led_at_home(self, partitions: int, replicas: int) -> list[Any]:
+    def _home_assignments(self, partitions: int, replicas: int) -> list[Any]:
         nodes = sorted(self.nodes)
         first = nodes.index(self.home)
         chosen = (nodes[first:] + nodes[:first])[:replicas]
@@ -105,15 +98,15 @@ class Kafka(Brokers):
             for index in range(partitions)
         ]
 
-    def wait_led(self, name: str, partitions: int) -> Topic:
-        """The topic, once every broker knows it with all its leaders, and the leaders serve it."""
+    def wait_for_leaders(self, name: str, partitions: int) -> Topic:
+        """Wait until every broker knows the topic's leaders and these accept requests."""
         topic_id = NO_ID
         for node in self.nodes:
 
-            def led(node: int = node) -> Any:
+            def ready_topic(node: int = node) -> Any:
                 rows = self._metadata([MetadataRequestTopic(name=name)], to=node).topics
                 if len(rows) != 1:
-                    raise ValueError(f"Metadata of one topic answers {len(rows)}")
+                    raise ValueError(f"Metadata returned {len(rows)} topics instead of 1")
                 (row,) = rows
                 good = row.error_code == 0 and len(row.partitions) >= partitions
                 return (
@@ -122,51 +115,57 @@ class Kafka(Brokers):
                     else None
                 )
 
-            row = eventually(led)
+            row = eventually(ready_topic)
             topic_id = row.topic_id
         for index in range(partitions):
             eventually(lambda index=index: self._offset(name, index, LATEST).error_code == 0)
         return Topic(name, bytes(topic_id), partitions)
 
+    wait_led = wait_for_leaders  # Former name, kept for third-party cases.
+
     def group(self, *, ready: bool = True) -> str:
-        """A fresh group id; its coordinator is up and has read its log."""
+        """Return a new group ID. With `ready`, wait until its coordinator has loaded."""
         group = self._coordinated("group", GROUP) if ready else self.name("group")
         self.subject.groups.append(group)
         if ready:
             self.wait_coordinator(group)
         return group
 
-    def _coordinated(self, what: str, kind: int) -> str:
-        """A fresh name that has the same coordinator as the others of its kind here."""
+    def _coordinated(self, prefix: str, kind: int) -> str:
+        """Return a new name that has the same coordinator as the case's other keys of this type."""
 
-        def fitting() -> str | None:
-            name = self.name(what)
+        def candidate() -> str | None:
+            name = self.name(prefix)
             node = self.coordinator(name, kind)
-            return name if self._homes.setdefault(kind, node) == node else None
+            return name if self._common_coordinators.setdefault(kind, node) == node else None
 
-        return eventually(fitting, every_s=0)
+        return eventually(candidate, every_s=0)
 
     def wait_coordinator(self, group: str) -> None:
-        """Until the coordinator of this group has loaded it. An OffsetFetch shows it and changes nothing. (A Heartbeat does
-        not show it: Kafka answers it while it loads.)"""
+        """Wait until the group's coordinator has loaded.
+
+        The probe is an OffsetFetch, because Kafka responds to a Heartbeat while it is still loading.
+        """
         self.coordinator(group, GROUP)
         version = self.subject.version(OffsetFetchRequest)
-        wanted = OffsetFetchRequestGroup(group_id=group, topics=[])
-        request = OffsetFetchRequest(group_id=group, topics=[], groups=[wanted])
+        requested = OffsetFetchRequestGroup(group_id=group, topics=[])
+        request = OffsetFetchRequest(group_id=group, topics=[], groups=[requested])
 
         def code() -> int:
-            answer = self.ask(request, version)
-            return int((answer.groups[0] if version >= 8 else answer).error_code)
+            response = self.ask(request, version)
+            return int((response.groups[0] if version >= 8 else response).error_code)
 
-        eventually(lambda: code() not in STARTING)
+        eventually(lambda: code() not in COORDINATOR_NOT_READY)
 
     def transactional_id(self, *, ready: bool = True) -> str:
-        """A fresh transactional id; its coordinator is up and has read its log."""
+        """Return a new transactional ID. With `ready`, wait until its coordinator has loaded."""
         key = self._coordinated("txn", TRANSACTION) if ready else self.name("txn")
         if ready:
             request = DescribeTransactionsRequest(transactional_ids=[key])
             if self.announces(DescribeTransactionsRequest):
-                eventually(lambda: self.ask(request).transaction_states[0].error_code not in STARTING)
+                eventually(
+                    lambda: self.ask(request).transaction_states[0].error_code not in COORDINATOR_NOT_READY
+                )
         return key
 
     # --- records
@@ -182,28 +181,28 @@ class Kafka(Brokers):
         version: int | None = None,
         **options: Any,
     ) -> Any:
-        """The partition's part of the answer to a Produce of one batch; not judged.
+        """Produce one batch and return the partition's response, without checking its error code.
 
-        values: as in records.batch, to which options go; records: ready bytes instead.
+        `values` and `options` go to `batch`. Pass `records` to send prepared bytes instead.
         """
         data = batch(*values, **options) if records is None else records
         request = produce_request(topic, data, partition, acks=acks, transactional_id=transactional_id)
-        (answered,) = self.ask(request, version).responses
-        (result,) = answered.partition_responses
+        (topic_response,) = self.ask(request, version).responses
+        (result,) = topic_response.partition_responses
         return result
 
     def fetch(
         self, topic: Topic, offset: int = 0, *, partition: int = 0, version: int | None = None, **options: Any
     ) -> Any:
-        """The partition's part of the answer to a Fetch without session; not judged. options: as in fetch_request."""
-        answer = self.ask(fetch_request(topic, offset, partition, **options), version)
-        assert answer.error_code == 0, f"Fetch: {ErrorCode(answer.error_code)!r}"
-        (found,) = answer.responses
+        """Send a `fetch_request` and return the partition's response, without checking its error code."""
+        response = self.ask(fetch_request(topic, offset, partition, **options), version)
+        assert response.error_code == 0, f"Fetch: {ErrorCode(response.error_code)!r}"
+        (found,) = response.responses
         (result,) = found.partitions
         return result
 
     def records(self, topic: Topic, offset: int = 0, *, partition: int = 0, **options: Any) -> list[Record]:
-        """All records from `offset` to the end, over as many fetches as it takes."""
+        """Fetch all records from `offset` to the end of the partition."""
         found: list[Record] = []
         while True:
             version = self.subject.version(FetchRequest)
@@ -218,14 +217,16 @@ class Kafka(Brokers):
             offset = batch_records[-1].offset + 1
 
     def offset(self, topic: Topic, timestamp: int = LATEST, partition: int = 0) -> int:
-        """ListOffsets of one partition: the next offset (LATEST), the first (EARLIEST), or that of a time in ms."""
+        """Return the offset that ListOffsets gives for LATEST, EARLIEST or a time in milliseconds."""
         row = self._offset(topic.name, partition, timestamp)
         assert row.error_code == 0, f"ListOffsets: {ErrorCode(row.error_code)!r}"
         return int(row.offset)
 
     def _offset(self, name: str, partition: int, timestamp: int) -> Any:
-        wanted = ListOffsetsPartition(partition_index=partition, timestamp=timestamp)
-        request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsTopic(name=name, partitions=[wanted])])
+        requested = ListOffsetsPartition(partition_index=partition, timestamp=timestamp)
+        request = ListOffsetsRequest(
+            replica_id=-1, topics=[ListOffsetsTopic(name=name, partitions=[requested])]
+        )
         (row,) = self.ask(request, self.subject.version(ListOffsetsRequest)).topics
         return row.partitions[0]
 
@@ -238,7 +239,6 @@ def produce_request(
     acks: int = -1,
     transactional_id: str | None = None,
 ) -> Any:
-    """A Produce of these bytes to one partition."""
     data = PartitionProduceData(index=partition, records=records)
     row = TopicProduceData(name=topic.name, topic_id=topic.id, partition_data=[data])
     return ProduceRequest(transactional_id=transactional_id, acks=acks, timeout_ms=10_000, topic_data=[row])
@@ -256,8 +256,8 @@ def fetch_request(
     isolation_level: int = 0,
     **options: Any,
 ) -> Any:
-    """A Fetch of one partition, without session. options: further fields of FetchPartition (current_leader_epoch ...)."""
-    wanted = FetchPartition(
+    """Build a sessionless Fetch for one partition. `options` are further fields of FetchPartition."""
+    requested = FetchPartition(
         partition=partition, fetch_offset=offset, partition_max_bytes=partition_max_bytes, **options
     )
     return FetchRequest(
@@ -265,5 +265,5 @@ def fetch_request(
         min_bytes=min_bytes,
         max_bytes=max_bytes,
         isolation_level=isolation_level,
-        topics=[FetchTopic(topic=topic.name, topic_id=topic.id, partitions=[wanted])],
+        topics=[FetchTopic(topic=topic.name, topic_id=topic.id, partitions=[requested])],
     )

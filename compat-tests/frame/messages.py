@@ -1,4 +1,4 @@
-"""Requests as frames and answers as objects, through the declarations in `wire`."""
+"""Request encoding and response parsing with the schemas in `wire`."""
 
 from __future__ import annotations
 
@@ -11,38 +11,36 @@ from wire.schema import Array, Group, Message
 
 
 def message_of(request: Any) -> Message:
-    """The declaration behind an object such as FetchRequest(...)."""
+    """Return the schema of a message object."""
     message = request._group
-    assert isinstance(message, Message), f"{message.name} is a part of a message"
+    assert isinstance(message, Message), f"{message.name} is a nested struct, not a message"
     return message
 
 
 def response_of(request: Message) -> Message:
-    """The declaration of the answer to a request."""
     name = request.name.removesuffix("Request")
     module = "".join("_" + c.lower() if c.isupper() else c for c in name).lstrip("_")
-    answer = getattr(import_module(f"wire.messages.{module}"), name + "Response")
-    assert isinstance(answer, Message)
-    return answer
+    response_type = getattr(import_module(f"wire.messages.{module}"), name + "Response")
+    assert isinstance(response_type, Message)
+    return response_type
 
 
 def make(group: Group, values: dict[str, Any]) -> Any:
-    """A message from plain data, structs as dicts: make(ListOffsetsRequest, {"replica_id": -1, "topics": [{"name": "t"}]}).
+    """Build a message from nested dicts, or raise TypeError for an unknown field.
 
-    Raises: TypeError for a field that it does not have.
+    Example: `make(ListOffsetsRequest, {"replica_id": -1, "topics": [{"name": "t"}]})`.
     """
     types = {field.name: field.type for field in group.fields}
-    return group(**{name: _made(types.get(name), value) for name, value in values.items()})
+    return group(**{name: _convert(types.get(name), value) for name, value in values.items()})
 
 
-def _made(kind: Any, value: Any) -> Any:
+def _convert(kind: Any, value: Any) -> Any:
     if isinstance(kind, Array) and value is not None:
-        return [_made(kind.element, item) for item in value]
+        return [_convert(kind.element, item) for item in value]
     return make(kind, value) if isinstance(kind, Group) and isinstance(value, dict) else value
 
 
 def all_requests() -> list[Message]:
-    """Every request that Kafka has, by key."""
     requests = [message for message in all_messages() if message.kind == "request"]
     return sorted(requests, key=lambda message: message.key or 0)
 
@@ -56,10 +54,11 @@ def frame(
     header_tags: bytes = b"",
     trailing: bytes = b"",
 ) -> bytes:
-    """A whole request on the wire, length included.
+    """Encode a request with its header and length prefix.
 
-    header_tags: a tagged-field section to put in place of the empty one of header v2 (its count included).
-    trailing: bytes behind the body, inside the frame.
+    Args:
+        header_tags: Replaces the empty tagged-field section of header v2, including its count.
+        trailing: Bytes to append to the body, inside the frame.
     """
     message = message_of(request)
     assert message.key is not None
@@ -72,13 +71,15 @@ def frame(
 
 
 def parse_answer(request: Message, version: int, data: bytes) -> tuple[int, Any]:
-    """(correlation id, response) of a frame without its length.
+    """Return (correlation ID, response) from a frame without its length prefix.
 
-    Raises: WireError if it is not what the version's schema says; AssertionError if bytes remain behind it.
+    Raises WireError if the frame does not match the schema, and AssertionError for trailing bytes.
     """
     assert request.key is not None
     correlation_id, pos = parse_response_header(request.key, version, data)
     response, end = response_of(request).parser(version)(data, pos)
-    left = data[end:]
-    assert not left, f"{len(left)} bytes stand behind the answer's end: {left[:32].hex(' ')}"
+    trailing_bytes = data[end:]
+    assert not trailing_bytes, (
+        f"{len(trailing_bytes)} unexpected bytes after the end of the response: {trailing_bytes[:32].hex(' ')}"
+    )
     return correlation_id, response

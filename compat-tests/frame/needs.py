@@ -1,7 +1,6 @@
-"""What a case needs beside the APIs that it sends: given in `@case(..., needs=(...))`.
+"""Preconditions for `@case(..., needs=(...))`.
 
-A need that the broker could meet but does not is "not observable"; where the broker says that the feature is not there at
-all (a feature level, a security protocol), the check is "not served".
+A check is unsupported if the broker lacks the feature altogether, and not observable if only the setup is missing.
 """
 
 from __future__ import annotations
@@ -13,28 +12,22 @@ if TYPE_CHECKING:
     from pykbroker_conformance.frame.subject import Subject
 
 
-FEW_BROKERS = "the cluster has"
+FEW_BROKERS = "too few brokers"
 
 
 class Need:
-    """One condition."""
-
     def served(self, subject: Subject) -> bool:
-        """Whether the broker announces the feature at all."""
+        """Return whether the broker supports the feature at all."""
         return True
 
     def lack(self, subject: Subject) -> str | None:
-        """What is absent, in words; None: the need is met."""
+        """Return why the precondition is not met, or None if it is."""
         return None
 
 
 @dataclass(frozen=True)
 class Setting(Need):
-    """A broker setting, as DescribeConfigs shows it: a number in bounds, or one of some texts, or anything but empty.
-
-    Setting("log.cleaner.backoff.ms", at_most=1000); Setting("compression.type", one_of=("producer",));
-    Setting("authorizer.class.name"): it is set.
-    """
+    """A broker setting that DescribeConfigs must show as non-empty, and within the given bounds or values."""
 
     name: str
     at_most: int | None = None
@@ -46,17 +39,17 @@ class Setting(Need):
         if value is None or value == "":
             return f"{self.name} is not set, or not shown by DescribeConfigs"
         if self.one_of and value not in self.one_of:
-            return f"{self.name} is {value}; needed: {' or '.join(self.one_of)}"
+            return f"{self.name} is {value}, but must be {' or '.join(self.one_of)}"
         if self.at_most is not None and int(value) > self.at_most:
-            return f"{self.name} is {value}; needed: at most {self.at_most}"
+            return f"{self.name} is {value}, but must be at most {self.at_most}"
         if self.at_least is not None and int(value) < self.at_least:
-            return f"{self.name} is {value}; needed: at least {self.at_least}"
+            return f"{self.name} is {value}, but must be at least {self.at_least}"
         return None
 
 
 @dataclass(frozen=True)
 class Feature(Need):
-    """A finalized feature level in ApiVersions, such as Feature("share.version", 1). Where it is missing: not served."""
+    """A minimum finalized feature level in ApiVersions, such as Feature("share.version", 1)."""
 
     name: str
     level: int = 1
@@ -70,17 +63,17 @@ class Feature(Need):
 
 @dataclass(frozen=True)
 class Listener(Need):
-    """A listener of this protocol (SSL, SASL_PLAINTEXT, SASL_SSL), given with --listener or by a broker we start.
+    """A listener with this security protocol, from --listener or from a broker that the suite starts.
 
-    A broker whose listener.security.protocol.map names no listener for a protocol does not serve it.
+    The protocol counts as unsupported if listener.security.protocol.map does not mention it.
     """
 
     protocol: str
 
     def served(self, subject: Subject) -> bool:
-        named = subject.setting("listener.security.protocol.map")
-        protocols = {entry.rpartition(":")[2].strip().upper() for entry in (named or "").split(",")}
-        return not named or self.protocol in protocols or self.protocol in subject.listeners
+        protocol_map = subject.setting("listener.security.protocol.map")
+        protocols = {entry.rpartition(":")[2].strip().upper() for entry in (protocol_map or "").split(",")}
+        return not protocol_map or self.protocol in protocols or self.protocol in subject.listeners
 
     def __str__(self) -> str:
         return f"the security protocol {self.protocol}"
@@ -95,7 +88,7 @@ class Listener(Need):
 
 @dataclass(frozen=True)
 class Credentials(Need):
-    """A user of this SASL mechanism in --credentials; `user`: this very one."""
+    """A user in --credentials with this SASL mechanism and, if `user` is set, with this name."""
 
     mechanism: str
     user: str | None = None
@@ -109,7 +102,7 @@ class Credentials(Need):
 
 @dataclass(frozen=True)
 class Brokers(Need):
-    """At least so many brokers in the cluster; at_most=1: the case makes sense on a single one alone."""
+    """Bounds for the number of brokers in the cluster."""
 
     at_least: int = 1
     at_most: int | None = None
@@ -117,9 +110,9 @@ class Brokers(Need):
     def lack(self, subject: Subject) -> str | None:
         count = len(subject.nodes)
         if self.at_most is not None and count > self.at_most:
-            return f"there are {count} brokers; needed: at most {self.at_most}"
+            return f"too many brokers: the cluster has {count}, the case allows {self.at_most}"
         if count < self.at_least:
-            return f"{FEW_BROKERS} {count} brokers; needed: {self.at_least}"
+            return f"{FEW_BROKERS}: the cluster has {count}, the case needs {self.at_least}"
         return None
 
 

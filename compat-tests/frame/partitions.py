@@ -1,9 +1,7 @@
-"""Requests about several partitions at once, and a partition's part of such an answer.
+"""Builders for requests that cover several partitions, and accessors for their responses.
 
-    answer = kafka.ask(produce_to((topic, 0, batch(b"a")), (topic, 7, batch(b"b"))))
-    assert part(answer, topic, 7).error_code == 3
-
-An unknown topic is one that nobody made: `nowhere(kafka)` has a fresh name and a fresh id.
+response = kafka.ask(produce_to((topic, 0, batch(b"a")), (topic, 7, batch(b"b"))))
+assert part(response, topic, 7).error_code == 3
 """
 
 from __future__ import annotations
@@ -26,20 +24,19 @@ from wire.messages.offset_for_leader_epoch import (
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 
 
-def nowhere(kafka: Kafka) -> Topic:
-    """A topic that does not exist."""
+def unknown_topic(kafka: Kafka) -> Topic:
     return Topic(kafka.name("nowhere"), os.urandom(16), 1)
 
 
 def topic_with(kafka: Kafka, *records: Record | bytes, **configs: Any) -> Topic:
-    """A fresh topic of one partition with these records in one batch."""
+    """Create a topic with one partition that holds these records in one batch."""
     topic = kafka.topic(**configs)
     kafka.produce(topic, *records)
     return topic
 
 
 def _by_topic(entries: Iterable[tuple[Topic, Any]]) -> list[tuple[Topic, list[Any]]]:
-    """Neighbours of one topic together, in the order given."""
+    """Group consecutive entries of the same topic."""
     found: list[tuple[Topic, list[Any]]] = []
     for topic, entry in entries:
         if not found or found[-1][0] != topic:
@@ -49,7 +46,7 @@ def _by_topic(entries: Iterable[tuple[Topic, Any]]) -> list[tuple[Topic, list[An
 
 
 def produce_to(*entries: tuple[Topic, int, bytes | None], acks: int = -1, timeout_ms: int = 10_000) -> Any:
-    """A Produce. entries: (topic, partition, records)."""
+    """Build a Produce from (topic, partition, records) entries."""
     rows = [(topic, PartitionProduceData(index=index, records=records)) for topic, index, records in entries]
     topics = [
         TopicProduceData(name=topic.name, topic_id=topic.id, partition_data=datas)
@@ -58,15 +55,16 @@ def produce_to(*entries: tuple[Topic, int, bytes | None], acks: int = -1, timeou
     return ProduceRequest(transactional_id=None, acks=acks, timeout_ms=timeout_ms, topic_data=topics)
 
 
-def asked(partition: int, fetch_offset: int = 0, partition_max_bytes: int = 1 << 20, **fields: Any) -> Any:
-    """One partition of a Fetch."""
+def fetch_partition(
+    partition: int, fetch_offset: int = 0, partition_max_bytes: int = 1 << 20, **fields: Any
+) -> Any:
     return FetchPartition(
         partition=partition, fetch_offset=fetch_offset, partition_max_bytes=partition_max_bytes, **fields
     )
 
 
 def fetch_of(*entries: tuple[Topic, Any], **fields: Any) -> Any:
-    """A Fetch that does not wait. entries: (topic, `asked(...)`); fields: further ones of FetchRequest."""
+    """Build a non-waiting Fetch from (topic, `fetch_partition(...)`) entries."""
     topics = [
         FetchTopic(topic=topic.name, topic_id=topic.id, partitions=rows) for topic, rows in _by_topic(entries)
     ]
@@ -77,7 +75,7 @@ def fetch_of(*entries: tuple[Topic, Any], **fields: Any) -> Any:
 def offsets_of(
     *entries: tuple[Topic, int, int], isolation_level: int = 0, replica_id: int = -1, **fields: Any
 ) -> Any:
-    """A ListOffsets. entries: (topic, partition, timestamp); fields: further ones of each ListOffsetsPartition."""
+    """Build a ListOffsets from (topic, partition, timestamp) entries. `fields` apply to each partition."""
     rows = [
         (topic, ListOffsetsPartition(partition_index=index, timestamp=timestamp, **fields))
         for topic, index, timestamp in entries
@@ -87,7 +85,7 @@ def offsets_of(
 
 
 def epochs_of(*entries: tuple[Topic, int, int], current: int = -1, replica_id: int = -1) -> Any:
-    """An OffsetForLeaderEpoch. entries: (topic, partition, leader epoch); current: the current leader epoch of each."""
+    """Build an OffsetForLeaderEpoch from (topic, partition, leader epoch) entries."""
     rows = [
         (
             topic,
@@ -100,7 +98,7 @@ def epochs_of(*entries: tuple[Topic, int, int], current: int = -1, replica_id: i
 
 
 def deletion_of(*entries: tuple[Topic, int, int], timeout_ms: int = 10_000) -> Any:
-    """A DeleteRecords. entries: (topic, partition, offset)."""
+    """Build a DeleteRecords from (topic, partition, offset) entries."""
     rows = [
         (topic, DeleteRecordsPartition(partition_index=index, offset=offset))
         for topic, index, offset in entries
@@ -109,9 +107,9 @@ def deletion_of(*entries: tuple[Topic, int, int], timeout_ms: int = 10_000) -> A
     return DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
 
-def parts(answer: Any) -> Iterator[tuple[str | bytes, int, Any]]:
-    """(topic name, or id where there is no name, partition, row) of each partition, in the order of the answer."""
-    for topic in _first(answer, "responses", "topics") or ():
+def parts(response: Any) -> Iterator[tuple[str | bytes, int, Any]]:
+    """Yield (topic name or ID, partition, result) in the order of the response."""
+    for topic in _first(response, "responses", "topics") or ():
         name = _first(topic, "name", "topic") or bytes(getattr(topic, "topic_id", b""))
         for row in _first(topic, "partition_responses", "partitions") or ():
             index = next(
@@ -122,12 +120,12 @@ def parts(answer: Any) -> Iterator[tuple[str | bytes, int, Any]]:
             yield name, index, row
 
 
-def part(answer: Any, topic: Topic, partition: int = 0) -> Any:
-    """The one row of this partition. Raises: AssertionError if there is none, or more."""
+def part(response: Any, topic: Topic, partition: int = 0) -> Any:
+    """Return the partition's result, asserting that there is exactly one."""
     found = [
-        row for name, index, row in parts(answer) if name in (topic.name, topic.id) and index == partition
+        row for name, index, row in parts(response) if name in (topic.name, topic.id) and index == partition
     ]
-    assert len(found) == 1, f"{len(found)} rows for partition {partition} of {topic.name}"
+    assert len(found) == 1, f"expected 1 result for {topic.name}-{partition}, got {len(found)}"
     return found[0]
 
 
@@ -136,3 +134,8 @@ def _first(obj: Any, *names: str) -> Any:
         if value := getattr(obj, name, None):
             return value
     return None
+
+
+# Former names, kept for third-party cases.
+nowhere = unknown_topic
+asked = fetch_partition

@@ -1,7 +1,6 @@
-"""The pytest side of cases: one check for each version, fixtures, and what each check's report holds.
+"""The pytest plugin that expands cases into checks, provides their fixtures and collects their results.
 
-Fixtures: `kafka`, `version`, `api` (the request's Message); `subject` (the broker's facts) comes from the conftest, once per
-run and worker. Each check leaves a dict on its test report (`report.check`), which also travels from xdist's workers.
+Each check stores its result on its test report (`report.check`), as a dict so that xdist can serialize it.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ from pykbroker_conformance.frame.report.results import (
     WHY_NOT,
     Result,
     Results,
+    label,
 )
 from pykbroker_conformance.frame.report.writing import write_html, write_json
 from pykbroker_conformance.frame.subject import Subject
@@ -35,30 +35,31 @@ from wire.errors import ErrorCode
 from wire.schema import Message
 
 ROOT = Path(__file__).parents[1]
-MOST_TEXT = 4000  # characters of what a failed check says: a broker's answer may stand in it
+MAX_MESSAGE_CHARS = 4000  # A failure message can contain a whole response.
 LETTERS = dict(zip(WHY_NOT, "-olct", strict=True))
 
 
 def add_options(group: pytest.OptionGroup) -> None:
-    """The options of cases and reports, beside those that choose the broker."""
     group.addoption(
         "--listener",
         action="append",
         default=[],
         metavar="PROTOCOL=HOST:PORT",
-        help="a further listener of the broker: SSL, SASL_PLAINTEXT, SASL_SSL",
+        help="another listener of the broker (SSL, SASL_PLAINTEXT or SASL_SSL); repeatable",
     )
-    group.addoption("--credentials", metavar="FILE", help="users and CA file, as JSON; see README.md")
+    group.addoption(
+        "--credentials", metavar="FILE", help="JSON file with SASL users and the CA file; see README.md"
+    )
     group.addoption(
         "--line",
         choices=("3.9", "4.x", "none"),
-        help="the line of Apache Kafka to be held against, if not found out",
+        help="the Apache Kafka release line to compare with (default: detected from ApiVersions)",
     )
     group.addoption(
-        "--known-failures", metavar="FILE", help="checks that may fail, a line each, with `#` and the reason"
+        "--known-failures", metavar="FILE", help="expected failures, one per line, as `CASE  # reason`"
     )
-    group.addoption("--report-json", metavar="FILE", help="all results as JSON")
-    group.addoption("--report-html", metavar="FILE", help="all results as one page")
+    group.addoption("--report-json", metavar="FILE", help="write the results as JSON")
+    group.addoption("--report-html", metavar="FILE", help="write the results as a self-contained HTML page")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -89,32 +90,30 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.fixture
 def check(request: pytest.FixtureRequest, subject: Subject) -> Check:
-    """The case in one version, with the version settled; skips what cannot be asked of this broker."""
+    """Return the current check with a concrete version, or skip it if it cannot run on this broker."""
     planned: Check = request.param
     return planned.resolve(subject)
 
 
 @pytest.fixture
 def version(check: Check) -> int | None:
-    """The version that this check is about."""
     return check.version
 
 
 @pytest.fixture
 def api(check: Check) -> Message | None:
-    """The request that this check is about, for cases about several."""
+    """Return the request type under test, for a case with several APIs."""
     return check.api
 
 
 @pytest.fixture
 def kafka(check: Check, subject: Subject, request: pytest.FixtureRequest) -> Iterator[Kafka]:
-    """The broker under test: see kafka.py."""
-    made = Kafka(subject, check, number=zlib.crc32(request.node.nodeid.encode()))
-    yield made
-    made.close()
+    client = Kafka(subject, check, number=zlib.crc32(request.node.nodeid.encode()))
+    yield client
+    client.close()
 
 
-# --- what a check reports
+# --- the result of a check
 
 
 @pytest.hookimpl(wrapper=True)
@@ -123,10 +122,10 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if case_of(item) is not None or ROOT in item.path.parents:
         report.check = _result(item, call, report).as_dict()
         subject = item.config.stash.get(SUBJECT, None)
-        if subject is not None and not item.config.stash.get(TOLD, False):
-            # With the first report: also from a worker, also of a run that is ended.
+        if subject is not None and not item.config.stash.get(BROKER_REPORTED, False):
+            # Sent with the first report, so that it also arrives from a worker or from an aborted run.
             report.broker = subject.description
-            item.config.stash[TOLD] = True
+            item.config.stash[BROKER_REPORTED] = True
     return report
 
 
@@ -167,7 +166,7 @@ def _result(item: pytest.Item, call: pytest.CallInfo[None], report: pytest.TestR
 
 
 def _kind(item: pytest.Item) -> str:
-    """schema, behaviour, hostile (the folder in cases/), or client."""
+    """Return "schema", "behaviour" or "hostile" (the directory in cases/), or "client"."""
     parts = item.path.parts
     return parts[parts.index("cases") + 1] if "cases" in parts[:-2] else "client"
 
@@ -175,23 +174,23 @@ def _kind(item: pytest.Item) -> str:
 def _failure_text(call: pytest.CallInfo[None], report: pytest.TestReport) -> str:
     crash = getattr(report.longrepr, "reprcrash", None)
     if crash is not None:
-        return str(crash.message)[:MOST_TEXT]
-    return (str(report.longrepr) if call.excinfo is None else str(call.excinfo.value))[:MOST_TEXT]
+        return str(crash.message)[:MAX_MESSAGE_CHARS]
+    return (str(report.longrepr) if call.excinfo is None else str(call.excinfo.value))[:MAX_MESSAGE_CHARS]
 
 
 def _statement(item: pytest.Item, error: pytest.ExceptionInfo[BaseException]) -> str:
-    """The assertion that failed in the case's file, or where the case was when something that it called failed."""
+    """Return the failed assertion in the case's file, or else the statement that called the failing code."""
     own = [
         statement_at(item.path, entry.lineno + 1)
         for entry in error.traceback
         if Path(entry.path) == item.path
     ]
     found = [statement for statement in own if statement.startswith("assert ")][-1:] or own[:1]
-    return "".join(found)[:MOST_TEXT]
+    return "".join(found)[:MAX_MESSAGE_CHARS]
 
 
 def statement_at(file: Path, line: int) -> str:
-    """On one line. (What pytest has for it looks through all modules, for as long as a check may take.)"""
+    """Return the statement at this line, joined into one line. pytest's own lookup scans all modules and is slow."""
     lines, spans = statements(file)
     first, last = max((span for span in spans if span[0] <= line <= span[1]), default=(line, line))
     return " ".join(" ".join(lines[first - 1 : last]).split())
@@ -199,7 +198,7 @@ def statement_at(file: Path, line: int) -> str:
 
 @cache
 def statements(file: Path) -> tuple[list[str], list[tuple[int, int]]]:
-    """The lines of a file, and the first and last one of each statement that has no others in it."""
+    """Return a file's lines, and the first and last line number of each simple statement."""
     text = file.read_text(encoding="utf-8")
     nodes = [
         node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.stmt) and not hasattr(node, "body")
@@ -211,19 +210,19 @@ def _last_exchange(result: Result) -> str:
     if not result.exchanges:
         return "nothing was sent"
     last = result.exchanges[-1]
-    parts = [f"to {last['peer']}", last["request"], last["response"] or "(no answer)", last["note"]]
+    parts = [f"to {last['peer']}", last["request"], last["response"] or "(no response)", last["note"]]
     return "\n".join(part for part in parts if part)
 
 
 def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] | None:
     verdict = getattr(report, "check", {}).get("verdict")
     if report.skipped and verdict in LETTERS:
-        return verdict, LETTERS[verdict], verdict.upper()
+        return label(verdict), LETTERS[verdict], label(verdict).upper()
     return None
 
 
 def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str] | None:
-    """Error codes by name on both sides."""
+    """Show error codes by name in a failed comparison."""
     if op != "==" or not any(isinstance(side, ErrorCode) for side in (left, right)):
         return None
     return [f"{_named(left)} == {_named(right)}"]
@@ -235,19 +234,19 @@ def _named(code: object) -> str:
     return f"{found.name} ({found.value})"
 
 
-# --- the run as a whole
+# --- the results of a run
 SUBJECT = pytest.StashKey[Subject]()
-TOLD = pytest.StashKey[bool]()  # the main process knows which broker is asked
+BROKER_REPORTED = pytest.StashKey[bool]()
 
 
 class Reporter:
-    """Collects what all checks report, and writes it out at the end. In the main process alone."""
+    """A plugin of the main process that collects the results and writes the reports."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self.results = Results()
         self.results.date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
-        self._begun_s = time.monotonic()
+        self._started_s = time.monotonic()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         found = getattr(report, "check", None)
@@ -264,7 +263,7 @@ class Reporter:
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self) -> None:
-        self.results.duration_s = time.monotonic() - self._begun_s
+        self.results.duration_s = time.monotonic() - self._started_s
         if path := self._config.getoption("--report-json", None):
             write_json(self.results, Path(path))
         if path := self._config.getoption("--report-html", None):

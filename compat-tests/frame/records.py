@@ -1,4 +1,4 @@
-"""Record batches for cases: built by value, taken out of a Fetch answer."""
+"""Helpers that build and read record batches."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from wire.records.record import Record, build_batch, read_records
 
 __all__ = ["BatchHeader", "Codec", "Record", "batch", "batches_in", "now_ms", "records_in"]
 
-LAST_OFFSET_DELTA_AT, MAX_TIMESTAMP_AT, COUNT_AT = 23, 35, 57  # of fields in a v2 batch
+LAST_OFFSET_DELTA_AT, MAX_TIMESTAMP_AT, COUNT_AT = 23, 35, 57  # Byte positions in a v2 batch.
 
 
 def now_ms() -> int:
@@ -30,9 +30,9 @@ def now_ms() -> int:
 
 
 def batch(*values: bytes | Record | None, timestamp_ms: int | None = None, **options: Any) -> bytes:
-    """One v2 batch of these records; a plain value has no key and `timestamp_ms` (now).
+    """Build a v2 batch. A plain value becomes a record without a key, with `timestamp_ms` or the current time.
 
-    options: codec, producer_id, producer_epoch, base_sequence, attributes, leader_epoch, base_offset.
+    `options` are codec, producer_id, producer_epoch, base_sequence, attributes, leader_epoch and base_offset.
     """
     when = now_ms() if timestamp_ms is None else timestamp_ms
     records = [value if isinstance(value, Record) else Record(0, when, None, value) for value in values]
@@ -40,7 +40,7 @@ def batch(*values: bytes | Record | None, timestamp_ms: int | None = None, **opt
 
 
 def changed(data: bytes, at: int, fmt: str, value: int, *, crc: bool = True) -> bytes:
-    """The batch with `value` packed in at byte `at`, and a checksum that is right again (unless crc=False)."""
+    """Return the batch with `value` packed in at byte `at`, and by default with a corrected CRC."""
     raw = bytearray(data)
     struct.pack_into(fmt, raw, at, value)
     if crc:
@@ -49,13 +49,13 @@ def changed(data: bytes, at: int, fmt: str, value: int, *, crc: bool = True) -> 
 
 
 def batches_in(records: Any) -> list[BatchHeader]:
-    """The headers of all whole batches in the `records` of an answer."""
+    """Return the headers of all complete batches."""
     data = bytes(records or b"")
     return [header for _, header in iterate_batches(data)]
 
 
 def records_in(records: Any, control: bool = False) -> Sequence[Record]:
-    """All records of all whole batches, those of control batches only if asked for; also out of old message sets."""
+    """Return the records of all complete batches or legacy message sets, by default without control records."""
     data = bytes(records or b"")
     if len(data) > MAGIC_OFFSET and data[MAGIC_OFFSET] < MAGIC_V2:
         return _messages_in(data)
@@ -67,7 +67,7 @@ def records_in(records: Any, control: bool = False) -> Sequence[Record]:
 
 
 def _messages_in(data: bytes) -> list[Record]:
-    """What a Fetch below v4 may give: message sets v0 and v1, compressed ones inside a wrapper."""
+    """Decode v0 and v1 message sets, which a Fetch below v4 may return."""
     found = []
     for message in read_messages(data):
         inner = open_wrapper(message) if message.codec else (message,)

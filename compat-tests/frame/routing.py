@@ -1,8 +1,4 @@
-"""Which broker of a cluster a request must go to, by what stands in it.
-
-Partitions have leaders, groups and transactional ids have coordinators, the cluster has a controller; the rest may go
-anywhere. A single broker is all of them, and nothing is looked up.
-"""
+"""The rules that determine which broker of a cluster must handle a request."""
 
 from __future__ import annotations
 
@@ -34,25 +30,25 @@ _BY_CONTROLLER = {
     "AlterUserScramCredentials", "AlterClientQuotas",
 }  # fmt: skip
 
-_LISTS = {"ListGroups": GROUP, "ListTransactions": TRANSACTION}  # each broker lists those that it coordinates
+_LISTS = {"ListGroups": GROUP, "ListTransactions": TRANSACTION}  # A broker lists only what it coordinates.
 
 
 class Leader(NamedTuple):
-    """The leader of a partition. topic: a name or a topic id."""
+    """The leader of a partition. `topic` is a name or a topic ID."""
 
     topic: str | bytes
     partition: int
 
 
 class Coordinator(NamedTuple):
-    """The coordinator of a key. kind: GROUP, TRANSACTION or SHARE."""
+    """The coordinator of a key. `kind` is GROUP, TRANSACTION or SHARE."""
 
     key: str
     kind: int
 
 
 class CommonCoordinator(NamedTuple):
-    """The coordinator of all keys of this kind that the case has made."""
+    """The coordinator that all the case's keys of this kind share."""
 
     kind: int
 
@@ -65,7 +61,7 @@ Place = Leader | Coordinator | CommonCoordinator | Controller | None
 
 
 def place_of(request: Any) -> Place:
-    """Where the request belongs; None: anywhere, or it does not say."""
+    """Return the request's destination, or None if any broker will do."""
     api = api_name(message_of(request))
     if api in _BY_LEADER:
         return _first_partition(request)
@@ -100,7 +96,7 @@ def _group(request: Any) -> str | None:
         return str(found)
     for group in _first(request, "groups", "group_ids", "groups_names") or ():
         return str(group if isinstance(group, str) else group.group_id)
-    return getattr(request, "group_id", None)  # an empty id has a coordinator too
+    return getattr(request, "group_id", None)  # An empty ID also has a coordinator.
 
 
 def _transactional_id(request: Any) -> str | None:
@@ -112,7 +108,7 @@ def _transactional_id(request: Any) -> str | None:
 
 
 def _first(obj: Any, *names: str) -> Any:
-    """The first of these attributes that is there and not empty."""
+    """Return the first of these attributes that exists and is not empty."""
     for name in names:
         if value := getattr(obj, name, None):
             return value

@@ -1,4 +1,4 @@
-"""SASL by hand: handshake, PLAIN's message, and a SCRAM exchange step by step, on a connection that nobody has logged in."""
+"""The individual steps of SASL authentication, for cases that test the exchange itself."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from wire.messages.metadata import MetadataRequest
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest
 from wire.messages.sasl_handshake import SaslHandshakeRequest
 
-REFUSED = (ErrorCode.SASL_AUTHENTICATION_FAILED, b"")  # error and bytes of the answer to bad credentials
+REFUSED = (ErrorCode.SASL_AUTHENTICATION_FAILED, b"")  # The response to invalid credentials.
 
 
 def handshake(connection: Connection, mechanism: str = "PLAIN", version: int = 1) -> Any:
@@ -30,23 +30,22 @@ def secret(kafka: Kafka, user: str = "alice") -> bytes:
 
 
 def plain(kafka: Kafka, user: str = "alice") -> bytes:
-    """What PLAIN sends for a user with the right password."""
+    """Return the user's valid PLAIN message."""
     return b"\0" + user.encode() + b"\0" + secret(kafka, user)
 
 
-def logged_in(kafka: Kafka, connection: Connection) -> Connection:
-    """The connection of alice, by PLAIN."""
-    assert token(greeted(connection), plain(kafka)).error_code == 0
+def authenticated(kafka: Kafka, connection: Connection) -> Connection:
+    """Authenticate the connection as alice with PLAIN."""
+    assert token(after_handshake(connection), plain(kafka)).error_code == 0
     return connection
 
 
-def works(connection: Connection) -> bool:
-    """Whether a request that needs a login is served."""
+def is_authenticated(connection: Connection) -> bool:
+    """Return whether a request that requires authentication succeeds."""
     return bool(connection.ask(MetadataRequest(topics=[])).brokers)
 
 
-def greeted(connection: Connection, mechanism: str = "PLAIN") -> Connection:
-    """The connection after its handshake: credentials are due."""
+def after_handshake(connection: Connection, mechanism: str = "PLAIN") -> Connection:
     handshake(connection, mechanism)
     return connection
 
@@ -63,10 +62,16 @@ class Exchange:
         self.salted = hashlib.pbkdf2_hmac("sha256", secret(kafka), salt, iterations)
 
     def final(self, nonce: str) -> bytes:
-        """A message with the right proof for what it says."""
+        """Return the client-final message for this nonce, with a valid proof."""
         bare = f"c=biws,r={nonce}"
         key = hmac.digest(self.salted, b"Client Key", "sha256")
         signed = f"{self.first},{self.challenge},{bare}".encode()
         signature = hmac.digest(hashlib.sha256(key).digest(), signed, "sha256")
         proof = bytes(a ^ b for a, b in zip(key, signature, strict=True))
         return f"{bare},p={base64.b64encode(proof).decode()}".encode()
+
+
+# Former names, kept for third-party cases.
+greeted = after_handshake
+logged_in = authenticated
+works = is_authenticated

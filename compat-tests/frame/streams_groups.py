@@ -1,10 +1,8 @@
-"""Members of streams groups (KIP-1071): applications of Kafka Streams, whose tasks the broker shares out.
+"""Members of streams groups (KIP-1071). A subtopology has one task per partition of its source topics.
 
-    member = StreamsMember(kafka, kafka.group(), topology("sub", topic))
-    member.join()
-    assert member.settle() == {"sub": [0, 1]}
-
-A subtopology has one task for each partition of its source topics.
+member = StreamsMember(kafka, kafka.group(), topology("sub", topic))
+member.join()
+member.settle({"sub": [0, 1]})
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ Tasks = dict[str, list[int]]  # subtopology -> partitions
 
 
 def topology(name: str, *topics: Topic | str, epoch: int = 0, **parts: Any) -> Any:
-    """One subtopology that reads these topics."""
+    """Build a topology with one subtopology that reads these topics."""
     sources = [topic if isinstance(topic, str) else topic.name for topic in topics]
     return Topology(
         epoch=epoch,
@@ -41,7 +39,7 @@ def tasks_of(rows: Any) -> Tasks:
 
 
 class StreamsMember:
-    """One member. active: tasks that it runs and says so."""
+    """A group member. `active` holds the tasks that it reports as running."""
 
     def __init__(self, kafka: Kafka, group: str, topology: Any = None, **fields: Any) -> None:
         self.kafka, self.group = kafka, group
@@ -58,26 +56,25 @@ class StreamsMember:
         self.active: Tasks = {}
 
     def heartbeat(self, **changes: Any) -> Any:
-        """A heartbeat that says only what it must, and `changes`; the answer is remembered unless it is an error."""
+        """Send a minimal heartbeat with `changes`, and apply the response if it succeeds."""
         fields = {"group_id": self.group, "member_id": self.id, "member_epoch": self.epoch} | changes
-        answer = self.kafka.ask(StreamsGroupHeartbeatRequest(**fields))
-        if answer.error_code == 0 and answer.member_epoch >= 0:
-            self.epoch = answer.member_epoch
-            if answer.active_tasks is not None:
-                self.active = tasks_of(answer.active_tasks)
-        return answer
+        response = self.kafka.ask(StreamsGroupHeartbeatRequest(**fields))
+        if response.error_code == 0 and response.member_epoch >= 0:
+            self.epoch = response.member_epoch
+            if response.active_tasks is not None:
+                self.active = tasks_of(response.active_tasks)
+        return response
 
     def join(self, **changes: Any) -> Any:
-        """The first heartbeat, or one to begin anew."""
         self.epoch, self.active = JOIN, {}
         return self.heartbeat(**self.fields | {"active_tasks": []} | changes)
 
     def run(self) -> Any:
-        """A heartbeat that says which tasks it runs: all that it was given."""
+        """Send a heartbeat that reports all assigned tasks as running."""
         return self.heartbeat(active_tasks=rows_of(self.active), standby_tasks=[], warmup_tasks=[])
 
     def settle(self, until: Tasks) -> Tasks:
-        """Heartbeats until it runs these."""
+        """Send heartbeats until the member runs exactly these tasks."""
         eventually(lambda: self.run().error_code == 0 and self.active == until)
         return self.active
 
@@ -86,6 +83,5 @@ class StreamsMember:
 
 
 def described(kafka: Kafka, group: str) -> Any:
-    """The group's row of StreamsGroupDescribe."""
     (row,) = kafka.ask(StreamsGroupDescribeRequest(group_ids=[group])).groups
     return row

@@ -1,8 +1,8 @@
-"""Programs that people point at Kafka, as clients: which requests they send, and up to which versions their libraries know
-them. `pykbroker tap` has shown it: of the libraries themselves, making the calls that the programs' sources make.
+"""Profiles of common Kafka tools: the API versions that their client libraries use.
 
-    exporter = KAFKA_EXPORTER.at(kafka)
-    committed(exporter, group, topic)          # in OffsetFetch v4, as kafka_exporter asks
+The versions were recorded with `pykbroker tap`, by calling each library as the tool's source does.
+
+    committed(KAFKA_EXPORTER.at(kafka), group, topic)  # Sends OffsetFetch v4.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ from pykbroker_conformance.frame.kafka import Kafka
 
 @dataclass(frozen=True)
 class Tool:
-    """newest: API -> the newest version that it asks for; of a broker that is older, it takes the broker's newest.
+    """A tool's profile.
 
-    needs: what has to be right, or a part of it is of no use.
+    Attributes:
+        newest: The highest version that the tool uses, by API name.
+        needs: What the tool depends on, for docs/clients.md.
     """
 
     name: str
@@ -26,32 +28,32 @@ class Tool:
     needs: str
 
     def at(self, kafka: Kafka) -> Kafka:
-        """The broker, asked as this program asks it."""
+        """Return a client that uses this tool's API versions."""
         return kafka.as_client(self.newest)
 
 
 KAFKA_EXPORTER = Tool(
     "kafka_exporter",
-    "Sarama, as for Kafka 2.0",
+    "Sarama, configured for Kafka 2.0",
     {"Metadata": 6, "ListOffsets": 3, "ListGroups": 0, "DescribeGroups": 0, "OffsetFetch": 4},
-    "the first versions of the groups' requests",
+    "the oldest versions of the group APIs",
 )
 BURROW = Tool(
     "Burrow",
-    "Sarama, as for Kafka 2.8",
+    "Sarama, configured for Kafka 2.8",
     {"Metadata": 11, "ListOffsets": 4, "ListGroups": 4, "Fetch": 12},
-    "`__consumer_offsets` can be read, with commits and groups in Kafka's format",
+    "a readable `__consumer_offsets` in Kafka's format",
 )
 KAFKACTL = Tool(
     "kafkactl",
-    "Sarama, as for Kafka 2.5",
+    "Sarama, configured for Kafka 2.5",
     {
         "Metadata": 9, "CreateTopics": 5, "CreatePartitions": 2, "DescribeConfigs": 2, "IncrementalAlterConfigs": 1,
         "ListGroups": 3, "FindCoordinator": 3, "DescribeGroups": 5, "OffsetFetch": 7, "AlterPartitionReassignments": 0,
         "ListPartitionReassignments": 0, "DeleteRecords": 1, "OffsetDelete": 0, "DescribeAcls": 2, "DeleteGroups": 2,
         "DeleteTopics": 4, "Produce": 8,
     },
-    "old versions of everything that changes topics and groups",
+    "old versions of the topic and group admin APIs",
 )  # fmt: skip
 KAFBAT_UI = Tool(
     "kafbat UI",
@@ -61,7 +63,7 @@ KAFBAT_UI = Tool(
         "DescribeLogDirs": 4, "ListOffsets": 9, "ListGroups": 5, "FindCoordinator": 6, "ConsumerGroupDescribe": 0,
         "DescribeGroups": 5, "OffsetFetch": 9, "DescribeClientQuotas": 1, "DescribeProducers": 0,
     },
-    "the broker tells its version, and whether there is access control",
+    "the broker's version, and whether ACLs are enabled",
 )  # fmt: skip
 AKHQ = Tool(
     "AKHQ",
@@ -70,7 +72,7 @@ AKHQ = Tool(
         "Metadata": 12, "DescribeCluster": 0, "DescribeLogDirs": 4, "ListGroups": 4, "FindCoordinator": 4,
         "DescribeGroups": 5, "OffsetFetch": 8, "DescribeConfigs": 4, "DescribeAcls": 3, "ListOffsets": 8,
     },
-    "DescribeLogDirs: without it there is no list of topics",
+    "DescribeLogDirs, to list topics",
 )  # fmt: skip
 REDPANDA_CONSOLE = Tool(
     "Redpanda Console",
@@ -80,7 +82,7 @@ REDPANDA_CONSOLE = Tool(
         "DescribeLogDirs": 4, "DescribeConfigs": 4, "DescribeAcls": 3, "DescribeClientQuotas": 1,
         "DescribeUserScramCredentials": 0, "ListPartitionReassignments": 0,
     },
-    "each API that ApiVersions announces works: its pages appear by that",
+    "every advertised API, since ApiVersions selects its pages",
 )  # fmt: skip
 
 TOOLS = (KAFKA_EXPORTER, BURROW, KAFKACTL, KAFBAT_UI, AKHQ, REDPANDA_CONSOLE)

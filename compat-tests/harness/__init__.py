@@ -1,1 +1,1 @@
-"""What every compat test and the bench share: brokers as processes, and a raw socket client."""
+"""Broker processes and a raw socket client, shared by the conformance suite, the tests and the benchmarks."""

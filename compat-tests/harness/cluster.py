@@ -1,10 +1,8 @@
-"""Several brokers that are one cluster, each a process of its own, with the ZooKeeper that they share, if they need one.
+"""A cluster of broker processes, with a shared ZooKeeper if it needs one.
 
-    with PykbrokerCluster(work_dir) as cluster:          # or a cluster of reference/cluster.py: Apache Kafka
-        cluster.nodes[1].kill9()                         # the others take over
-        cluster.nodes[1].start()                         # the same address and data
-
-Addresses are chosen at the first start and kept. All brokers start at once; the cluster is ready when each knows all others.
+with PykbrokerCluster(work_dir) as cluster:
+    cluster.nodes[1].kill9()
+    cluster.nodes[1].start()  # With the same address and data.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ REPLICATED = {
 
 
 class Cluster:
-    """nodes: with the broker ids 0, 1 and so on. Tests of one broker's end leave them alone: `owned` is False."""
+    """Brokers with the IDs 0, 1, and so on. `owned` is False, so that single-broker restart tests are skipped."""
 
     owned = False
     start_timeout_s = 60.0
@@ -43,7 +41,6 @@ class Cluster:
         return ",".join(node.bootstrap for node in self.nodes)
 
     def start(self) -> None:
-        """Raises: StartFailed."""
         if self.zookeeper is not None:
             self.zookeeper.start()
         for node in self.nodes:
@@ -53,11 +50,13 @@ class Cluster:
         self.wait_complete()
 
     def wait_complete(self) -> None:
-        """Until each broker knows all others. Raises: StartFailed."""
+        """Wait until every broker knows all the others, or raise StartFailed."""
         deadline = time.monotonic() + self.start_timeout_s
         while not all(self._is_complete(node) for node in self.nodes):
             if time.monotonic() > deadline:
-                raise StartFailed(f"{self.name}: they do not find each other:\n{self.log()}")
+                raise StartFailed(
+                    f"{self.name}: the brokers did not discover each other in {self.start_timeout_s:.0f} s:\n{self.log()}"
+                )
             time.sleep(0.02)
 
     def _is_complete(self, node: BrokerProcess) -> bool:
@@ -66,7 +65,7 @@ class Cluster:
         return False
 
     def close(self) -> None:
-        """All brokers at once, then the ZooKeeper."""
+        """Stop all brokers concurrently, and then ZooKeeper."""
         for node in self.nodes:
             with contextlib.suppress(OSError):
                 node.terminate()
@@ -91,7 +90,7 @@ class Cluster:
 
 
 class PykbrokerZooKeeper(PykbrokerProcess):
-    """`pykbroker zookeeper`."""
+    """A `pykbroker zookeeper` process."""
 
     name = "pykbroker-zookeeper"
 
@@ -101,11 +100,11 @@ class PykbrokerZooKeeper(PykbrokerProcess):
         return [self.python, "-m", "pykbroker", "zookeeper", *options]
 
     def _answers(self) -> bool:
-        return bool(self.bootstrap)  # it has said so itself
+        return bool(self.bootstrap)  # Set by the ready line.
 
 
 class PykbrokerNode(PykbrokerProcess):
-    """A broker beside others. zookeeper: has been started when this one is."""
+    """A cluster member. `zookeeper` must be started first."""
 
     def __init__(
         self,
@@ -120,7 +119,7 @@ class PykbrokerNode(PykbrokerProcess):
 
     @property
     def certificates(self) -> Path:
-        """One authority has signed those of all brokers."""
+        """A directory that all brokers share, so that one CA signs their certificates."""
         return self.work_dir.parent / "tls"
 
     def command(self) -> list[str]:
@@ -128,10 +127,7 @@ class PykbrokerNode(PykbrokerProcess):
 
 
 class PykbrokerCluster(Cluster):
-    """Brokers as `pykbroker cluster` starts them, but nothing starts one again that ended.
-
-    protocols: of further listeners of each, as PykbrokerProcess has them.
-    """
+    """A cluster like that of `pykbroker cluster`, except that a broker that exits is not restarted."""
 
     def __init__(
         self,
@@ -166,7 +162,7 @@ class PykbrokerCluster(Cluster):
         return first
 
     def add(self) -> None:
-        """One more, with the next number, that all others know."""
+        """Start one more broker, and wait until the others know it."""
         self.nodes.append(self._node(len(self.nodes)))
         self.nodes[-1].start()
         self.wait_complete()

@@ -1,7 +1,4 @@
-"""Programs of others, fetched once into `.cache/` of this suite: wheels through pip, Go modules through the Go toolchain.
-
-`alone`, `step` and `Unavailable` serve whoever fetches or builds something by other ways (Maven, npm).
-"""
+"""Third-party programs, downloaded or built once into the suite's cache."""
 
 from __future__ import annotations
 
@@ -17,11 +14,11 @@ SUITE = Path(__file__).parents[1]
 
 
 def cache_of(folder: Path) -> Path:
-    """`.cache` beside what it is for; of an installed suite a folder of the user's, who may not own the suite's."""
+    """Return `folder`/.cache in a checkout. An installed suite may be read-only, so it uses the user's cache."""
     if SUITE.name == "compat-tests":
         return folder / ".cache"
-    users = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    return users / SUITE.name / folder.relative_to(SUITE)
+    user_cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    return user_cache / SUITE.name / folder.relative_to(SUITE)
 
 
 CACHE = cache_of(SUITE) / "fetched"
@@ -30,14 +27,11 @@ PIP = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version
 
 
 class Unavailable(Exception):
-    """It cannot be had on this machine (no tool, no index, no artefacts): the text says why."""
+    """A program cannot be downloaded or built on this machine."""
 
 
 def wheels(*requirements: str, timeout_s: float = TIMEOUT_S) -> Path:
-    """The folder in which those wheels (`name==version`) are unpacked, without what they depend on.
-
-    Raises: Unavailable.
-    """
+    """Install wheels (`name==version`) without their dependencies and return the directory, or raise Unavailable."""
     target = CACHE / requirements[0]
     with alone(target):
         if not target.exists():
@@ -49,10 +43,7 @@ def wheels(*requirements: str, timeout_s: float = TIMEOUT_S) -> Path:
 
 
 def go_program(source: Path) -> Path:
-    """The binary of the Go program in that folder; what it needs is in its go.mod.
-
-    Raises: Unavailable.
-    """
+    """Build the Go program in this directory and return the binary, or raise Unavailable."""
     target = CACHE / source.name
     files = [*source.glob("*.go"), source / "go.mod"]
     with alone(target):
@@ -62,7 +53,7 @@ def go_program(source: Path) -> Path:
 
 
 def step(command: list[str], folder: Path | None = None, timeout_s: float = TIMEOUT_S) -> None:
-    """One command of a build. Raises: Unavailable with the end of what it said."""
+    """Run a build command. On failure, raise Unavailable with the end of its output."""
     if shutil.which(command[0]) is None:
         raise Unavailable(f"{command[0]} is not installed")
     try:
@@ -76,17 +67,17 @@ def step(command: list[str], folder: Path | None = None, timeout_s: float = TIME
             timeout=timeout_s,
         )
     except subprocess.TimeoutExpired:
-        raise Unavailable(f"{command[0]} took more than {timeout_s} s") from None
+        raise Unavailable(f"{command[0]} timed out after {timeout_s} s") from None
     if done.returncode:
         raise Unavailable(f"{' '.join(command[:4])} failed:\n{done.stdout[-2000:]}")
 
 
 @contextmanager
 def alone(target: Path) -> Iterator[None]:
-    """One process at a time makes a thing: tests in several processes want the same one."""
+    """Hold a file lock, so that only one test process builds the target."""
     target.parent.mkdir(parents=True, exist_ok=True)
     with open(target.with_name(f"{target.name}.lock"), "w") as lock:
-        if sys.platform != "win32":  # there each of them makes it
+        if sys.platform != "win32":  # On Windows, each process builds it.
             import fcntl
 
             fcntl.flock(lock, fcntl.LOCK_EX)

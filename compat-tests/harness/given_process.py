@@ -1,8 +1,4 @@
-"""A broker that the suite starts by somebody's own command: `--start './broker --port {port} --data {data}'`.
-
-So cases can restart it, and a broker that dies or hangs is started again, instead of ending the run. {port} is where clients
-connect, on the loopback address; {data} a folder that outlives restarts, but not the run.
-"""
+"""A broker that the suite starts with the user's command: `--start './broker --port {port} --data {data}'`."""
 
 from __future__ import annotations
 
@@ -19,13 +15,13 @@ from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import BrokerProcess, StartFailed, free_port
 
 PORT, DATA = "{port}", "{data}"
-PAUSE_S = 0.02
+RETRY_INTERVAL_S = 0.02
 
 
 def check_starts(command: str, describe: Callable[[str], object]) -> str | None:
-    """Why it starts no broker that can be asked; None if it does. Once, and not in each of ten thousand checks.
+    """Start the broker once and return why it is unusable, or None, so that not every check fails for that reason.
 
-    describe: finds out at HOST:PORT what a run has to know. Raises: AssertionError.
+    `describe` queries the broker at HOST:PORT, and raises AssertionError on failure.
     """
     try:
         broker = GivenProcess(command)
@@ -35,22 +31,22 @@ def check_starts(command: str, describe: Callable[[str], object]) -> str | None:
         finally:
             broker.close()
     except AssertionError as error:
-        return f"--start {command}: it starts, but ApiVersions or Metadata fails, and all else needs them: {error}"
+        return f"--start {command}: the broker starts, but ApiVersions or Metadata fails, which every check needs: {error}"
     except (StartFailed, OSError, ValueError) as error:
         return f"--start {command}: {error}"
     return None
 
 
 class GivenProcess(BrokerProcess):
-    """command: in words as a shell takes them, run in the current folder without a shell. Raises: ValueError."""
+    """A broker process whose command is split as a shell would, and run in the current directory without one."""
 
     start_timeout_s = 60.0
 
     def __init__(self, command: str, work_dir: Path | None = None) -> None:
-        self._words = words_of(command)
-        if not any(PORT in word for word in self._words):
-            raise ValueError(f"write {PORT} where the command names the port, as in: broker --port {PORT}")
-        self.name = os.path.basename(self._words[0])
+        self._arguments = words_of(command)
+        if not any(PORT in argument for argument in self._arguments):
+            raise ValueError(f"the command must contain {PORT}, for example: broker --port {PORT}")
+        self.name = os.path.basename(self._arguments[0])
         super().__init__(work_dir)
         self.cwd = Path.cwd()
 
@@ -59,15 +55,15 @@ class GivenProcess(BrokerProcess):
         data = self.work_dir / "data"
         data.mkdir(exist_ok=True)
         port = self.bootstrap.rpartition(":")[2]
-        return [word.replace(PORT, port).replace(DATA, str(data)) for word in self._words]
+        return [argument.replace(PORT, port).replace(DATA, str(data)) for argument in self._arguments]
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
         process = super()._launch(log)
-        self._group = ProcessGroup(process)  # a command may be a script, whose children are the broker
+        self._group = ProcessGroup(process)  # The command may be a script whose child is the broker.
         return process
 
     def _answers(self) -> bool:
-        """Whatever else may be wrong with it, is the suite's to say."""
+        """Require only ApiVersions. The checks report any other defect."""
         rawwire.api_versions(self.bootstrap)
         return True
 
@@ -75,9 +71,10 @@ class GivenProcess(BrokerProcess):
         try:
             super().wait_ready()
         except StartFailed:
-            was_killed = self._process is None or self._process.returncode < 0  # with all that it started
-            if not was_killed and self._group.kill():  # what a script has left in the background
-                why = "has ended, and what it started runs on: start the broker by `exec`, and without &"
+            # Its whole process group was killed.
+            was_killed = self._process is None or self._process.returncode < 0
+            if not was_killed and self._group.kill():  # A script left processes in the background.
+                why = "exited but left a process running: start the broker with `exec`, and without &"
                 raise StartFailed(f"{self.name} {why}\n{self.log()}") from None
             raise
 
@@ -87,23 +84,25 @@ class GivenProcess(BrokerProcess):
 
     def stop(self) -> int:
         code = super().stop()
-        self._wait_gone()
+        self._wait_port_closed()
         return code
 
     def kill9(self) -> None:
         if self.running:
             self._group.kill()
         super().kill9()
-        self._wait_gone()
+        self._wait_port_closed()
 
-    def _wait_gone(self) -> None:
-        """Raises: RuntimeError if somebody still listens there."""
+    def _wait_port_closed(self) -> None:
+        """Wait until the port is closed."""
         deadline = time.monotonic() + self.stop_timeout_s
         while self.bootstrap and time.monotonic() < deadline:
             try:
                 socket.create_connection(rawwire.parse_address(self.bootstrap), 1.0).close()
             except OSError:
                 return
-            time.sleep(PAUSE_S)
+            time.sleep(RETRY_INTERVAL_S)
         if self.bootstrap:
-            raise RuntimeError(f"{self.name} has ended, and {self.bootstrap} still answers: run it by `exec`")
+            raise RuntimeError(
+                f"{self.name} exited, but {self.bootstrap} is still open: start the broker with `exec`"
+            )

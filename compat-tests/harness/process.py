@@ -1,9 +1,8 @@
-"""A broker as a child process: started, asked, stopped, killed, started again on the same port and data.
+"""Brokers as child processes.
 
-`BrokerProcess` is the part that pykbroker, Apache Kafka and other peers share. A subclass says how the
-command looks; the address is chosen at the first start and kept, so that clients find the broker again
-after a restart. The log goes to a file in the work folder: a failed test shows its tail. Nothing
-outlives `close()`, which also runs at interpreter exit.
+A subclass of `BrokerProcess` supplies the command. The address is chosen at the first start and kept, so that clients
+find the broker after a restart. Output goes to a log file in the work directory. `close()` also runs at interpreter
+exit.
 """
 
 from __future__ import annotations
@@ -32,25 +31,25 @@ from pykbroker_conformance.harness import rawwire
 
 
 class StartFailed(Exception):
-    """The process ended, or did not answer in time; the text holds its log."""
+    """The process exited or did not become ready in time. The message contains its log."""
 
 
 SOURCE = "PYKBROKER_SOURCE"
 
 
 def environment() -> dict[str, str]:
-    """Ours, but compiled modules may be kept: an installed broker has them, and starts twice as fast.
+    """Return the environment for a pykbroker child, with bytecode caching enabled, which halves its startup time.
 
-    The variable PYKBROKER_SOURCE names a folder whose packages run instead of the installed ones (see planted/).
+    If PYKBROKER_SOURCE is set, the packages in that directory replace the installed ones (tests/suite/planted).
     """
-    ours = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
-    if source := ours.get(SOURCE):
-        ours["PYTHONPATH"] = source
-    return ours
+    environ = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    if source := environ.get(SOURCE):
+        environ["PYTHONPATH"] = source
+    return environ
 
 
 def free_port() -> int:
-    """A loopback port that nobody holds now, nor soon: systems give connections ports from 32,768 on."""
+    """Return a free loopback port below the ephemeral range, so that no outgoing connection takes it."""
     while True:
         port = 10_000 + secrets.randbelow(20_000)
         with socket.socket() as sock, contextlib.suppress(OSError):
@@ -59,13 +58,13 @@ def free_port() -> int:
 
 
 def _die_with_the_parent() -> None:
-    """In the child: a test process that is killed leaves no broker behind."""
+    """Have Linux kill this child when the test process dies."""
     set_parent_death_signal = 1  # PR_SET_PDEATHSIG
     ctypes.CDLL(None).prctl(set_parent_death_signal, signal.SIGKILL)
 
 
 def inherited(fd: int) -> tuple[int, dict[str, Any]]:
-    """By which number a child knows this descriptor, and how `Popen` has to be called for that."""
+    """Return the number by which a child knows this descriptor, and the `Popen` arguments that pass it on."""
     if sys.platform != "win32":
         return fd, {"pass_fds": [fd]}
     import msvcrt
@@ -82,16 +81,16 @@ if sys.platform == "win32":
         return {"stdin": subprocess.PIPE, "env": {**environ, ENDS_WITH_STDIN: "1"}}
 
     def ask_to_end(process: subprocess.Popen[bytes]) -> None:
-        assert process.stdin is not None, "started without `heard`"
+        assert process.stdin is not None, "the process was started without a stdin pipe"
         process.stdin.close()
 else:
 
     def heard(environ: Mapping[str, str]) -> dict[str, Any]:
-        """How `Popen` is called for a pykbroker that is to hear of `ask_to_end`."""
+        """Return the `Popen` arguments that `request_shutdown` requires."""
         return {"stdin": subprocess.DEVNULL, "env": environ}
 
     def ask_to_end(process: subprocess.Popen[bytes]) -> None:
-        """A pykbroker stops in order, and its exit code is 0."""
+        """Make a pykbroker shut down cleanly, with exit code 0."""
         process.send_signal(signal.SIGTERM)
 
 
@@ -99,13 +98,13 @@ DIE_WITH_THE_PARENT = _die_with_the_parent if sys.platform == "linux" else None
 
 
 class BrokerProcess(ABC):
-    """One broker that we own. `bootstrap` is `HOST:PORT`, valid after `start()`."""
+    """A broker process that the suite controls. `bootstrap` is its HOST:PORT after `start()`."""
 
     name = "broker"
-    version = ""  # as its authors count, where it is known without starting it
+    version = ""  # Empty if unknown before it starts.
     start_timeout_s = 30.0
     stop_timeout_s = 20.0
-    owned = True  # restart() and kill9() are possible
+    owned = True  # Tests may restart and kill it.
 
     def __init__(self, work_dir: Path | None = None) -> None:
         self._own_work_dir = work_dir is None
@@ -115,15 +114,14 @@ class BrokerProcess(ABC):
         self.log_path = self.work_dir / "broker.log"
         self.bootstrap = ""
         self._process: subprocess.Popen[bytes] | None = None
-        self.no_answer: Exception | None = None  # why it was none, the last time
+        self.no_answer: Exception | None = None  # Why the last readiness probe failed.
         atexit.register(self.close)
 
     @abstractmethod
     def command(self) -> list[str]:
-        """What to run, with everything that it needs in place; may choose `self.bootstrap`."""
+        """Prepare what the broker needs and return its command. This may set `self.bootstrap`."""
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
-        """Start the process; afterwards `self.bootstrap` is known."""
         return subprocess.Popen(
             self.command(),
             stdin=subprocess.DEVNULL,
@@ -135,11 +133,10 @@ class BrokerProcess(ABC):
         )
 
     def _answers(self) -> bool:
-        """True once the broker serves clients. Called until then; connection errors count as not yet."""
+        """Probe the broker for readiness. A connection error means that it is not ready yet."""
         return rawwire.broker_count(self.bootstrap, 1.0) > 0
 
     def answers(self) -> bool:
-        """Whether it serves clients now."""
         try:
             return self._answers()
         except (OSError, ValueError, struct.error) as error:
@@ -156,7 +153,7 @@ class BrokerProcess(ABC):
         return self._process is not None and self._process.poll() is None
 
     def ends(self, within_s: float) -> bool:
-        """Whether it does so by itself."""
+        """Return whether the process exits by itself within this time."""
         assert self._process is not None, "not started"
         try:
             self._process.wait(within_s)
@@ -166,52 +163,48 @@ class BrokerProcess(ABC):
 
     @property
     def end(self) -> str:
-        """How it ended, with the last line that it wrote; empty while it runs."""
+        """The exit status and the last log line, or "" while the process runs."""
         if self._process is None or self.running:
             return ""
         code = self._process.returncode
-        said = self.log().strip().rpartition("\n")[2]
-        return f"it ended {f'by signal {-code}' if code < 0 else f'with exit code {code}'}: {said}"
+        last_line = self.log().strip().rpartition("\n")[2]
+        return f"the broker {f'was killed by signal {-code}' if code < 0 else f'exited with code {code}'}: {last_line}"
 
     def start(self) -> None:
-        """Start (again) and wait until it serves.
-
-        Raises: StartFailed.
-        """
+        """Start the broker and wait until it is ready, or raise StartFailed."""
         self.launch()
         self.wait_ready()
 
     def launch(self) -> None:
-        """The first half of a start: the process is there."""
+        """Start the process without waiting."""
         assert not self.running, "already running"
         with open(self.log_path, "ab") as log:
             self._process = self._launch(log)
 
     def wait_ready(self) -> None:
-        """The second half: it serves. Raises: StartFailed."""
         assert self._process is not None, "not started"
-        begun = time.monotonic()
+        started = time.monotonic()
         while True:
             if self.answers():
                 return
-            waited_s = time.monotonic() - begun
+            waited_s = time.monotonic() - started
             if self._process.poll() is not None:
-                raise StartFailed(f"{self.name} ended with {self._process.returncode}:\n{self.log()}")
+                raise StartFailed(f"{self.name} exited with code {self._process.returncode}:\n{self.log()}")
             if waited_s > self.start_timeout_s:
                 self.kill9()
-                why = "" if self.no_answer is None else f" as a broker does ({self.no_answer})"
+                why = "" if self.no_answer is None else f" ({self.no_answer})"
                 raise StartFailed(
-                    f"{self.name} did not answer in {self.start_timeout_s:.0f} s{why}:\n{self.log()}"
+                    f"{self.name} did not become ready in {self.start_timeout_s:.0f} s{why}:\n{self.log()}"
                 )
-            time.sleep(min(max(0.002, waited_s / 20), 0.1))  # a look takes processor time from who starts
+            time.sleep(min(max(0.002, waited_s / 20), 0.1))  # Probes take CPU time from the starting broker.
 
     def terminate(self) -> None:
-        """SIGTERM, without waiting."""
+        """Send SIGTERM without waiting."""
         if self._process is not None and self._process.poll() is None:
             self._process.send_signal(signal.SIGTERM)
 
     def stop(self) -> int:
-        """SIGTERM and wait; the exit code. A process that does not obey is killed, and that raises."""
+        """Send SIGTERM and return the exit code. On timeout, kill the process and raise RuntimeError."""
         if self._process is None:
             return 0
         if self._process.poll() is None:
@@ -224,20 +217,20 @@ class BrokerProcess(ABC):
         return self._process.returncode
 
     def kill9(self) -> None:
-        """SIGKILL and wait: what the operating system holds is kept, what the process held is gone."""
+        """Send SIGKILL and wait. Data in the page cache survives."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
-            if self._process.stdin is not None:  # of `heard`
+            if self._process.stdin is not None:  # The shutdown pipe on Windows.
                 self._process.stdin.close()
 
     def restart(self) -> None:
-        """A clean stop, then a start on the same address and data."""
+        """Stop cleanly, and start again with the same address and data."""
         self.stop()
         self.start()
 
     def log(self, last_bytes: int = 8192) -> str:
-        """The tail of what the process printed."""
+        """Return the end of the process's output."""
         if not self.log_path.exists():
             return ""
         with open(self.log_path, "rb") as file:
@@ -245,7 +238,7 @@ class BrokerProcess(ABC):
             return file.read().decode(errors="replace")
 
     def close(self) -> None:
-        """Stop without ado and take the work folder away, if it is ours."""
+        """Stop the broker, and delete the work directory if it is a temporary one."""
         atexit.unregister(self.close)
         with contextlib.suppress(RuntimeError):
             self.stop()
@@ -261,10 +254,10 @@ class BrokerProcess(ABC):
 
 
 class PykbrokerProcess(BrokerProcess):
-    """`python -m pykbroker serve` with a data dir of its own; ready when it says so on a pipe.
+    """A `pykbroker serve` process with its own data directory.
 
-    Settings are Kafka names and values, given as `--set`. protocols: of further listeners, such as SSL; `listeners` has
-    their addresses, and `ca_file` is to be trusted there.
+    `protocols` requests additional listeners, such as SSL. `listeners` then holds their addresses, and `ca_file` their
+    CA.
     """
 
     name = "pykbroker"
@@ -291,7 +284,6 @@ class PykbrokerProcess(BrokerProcess):
 
     @property
     def certificates(self) -> Path:
-        """The folder of those for its TLS listeners."""
         return self.work_dir / "tls"
 
     def command(self) -> list[str]:
@@ -300,35 +292,34 @@ class PykbrokerProcess(BrokerProcess):
             command += ["--data-dir", str(self.data_dir)]
         if not self.protocols:
             command += ["--listen", self.bootstrap or "127.0.0.1:0"]
-        for name, value in {**self.settings, **self._further_listeners()}.items():
+        for name, value in {**self.settings, **self._listener_settings()}.items():
             command += ["--set", f"{name}={value}"]
         return command
 
-    def _further_listeners(self) -> dict[str, str]:
-        """The settings for them."""
+    def _listener_settings(self) -> dict[str, str]:
         if not self.protocols:
             return {}
         if not self.listeners:
             self.listeners = {name: f"127.0.0.1:{free_port()}" for name in self.protocols}
-        everyone = {"PLAINTEXT": self.bootstrap or "127.0.0.1:0", **self.listeners}
-        settings = {"listeners": ",".join(f"{name}://{address}" for name, address in everyone.items())}
+        all_listeners = {"PLAINTEXT": self.bootstrap or "127.0.0.1:0", **self.listeners}
+        settings = {"listeners": ",".join(f"{name}://{address}" for name, address in all_listeners.items())}
         if any(name.endswith("SSL") for name in self.protocols):
-            from pykbroker.machine.dev_certificates import make  # only this needs the package `cryptography`
+            from pykbroker.machine.dev_certificates import make  # Requires `cryptography`.
 
-            made = make(str(self.certificates))
-            self.ca_file = made.ca
-            settings |= {"ssl.keystore.location": made.broker, "ssl.truststore.location": made.ca}
+            generated = make(str(self.certificates))
+            self.ca_file = generated.ca
+            settings |= {"ssl.keystore.location": generated.broker, "ssl.truststore.location": generated.ca}
         return settings
 
     def _launch(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
         read_fd, write_fd = os.pipe()
-        number, given = inherited(write_fd)
+        number, popen_arguments = inherited(write_fd)
         try:
             process = subprocess.Popen(
                 [*self.command(), "--ready-fd", str(number)],
                 stdout=log,
                 stderr=log,
-                **given,
+                **popen_arguments,
                 **heard(environment()),
                 cwd=self.work_dir,
                 start_new_session=True,
@@ -337,7 +328,7 @@ class PykbrokerProcess(BrokerProcess):
         finally:
             os.close(write_fd)
         with open(read_fd, "rb") as ready:
-            line = ready.readline()  # empty when the process ended instead
+            line = ready.readline()  # Empty if the process exited.
         if line:
             self.bootstrap = line.decode().strip()
         return process
@@ -351,7 +342,7 @@ class PykbrokerProcess(BrokerProcess):
 
 
 class ForeignBroker:
-    """A broker at a given address that somebody else runs."""
+    """A running broker that the suite does not control."""
 
     name = "foreign"
     version = ""
@@ -359,10 +350,10 @@ class ForeignBroker:
 
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
-        self.listeners: dict[str, str] = {}  # none that we know of
+        self.listeners: dict[str, str] = {}
 
     def start(self) -> None:
-        """Raises: OSError when nobody answers there."""
+        """Raise OSError if the broker is unreachable."""
         rawwire.api_versions(self.bootstrap)
 
     def close(self) -> None:
@@ -373,7 +364,7 @@ class ForeignBroker:
 
 
 class GuardedBroker(ForeignBroker):
-    """One that wants TLS or a login, where raw requests find no way in."""
+    """An external broker that requires TLS or SASL."""
 
     def start(self) -> None:
-        """Whoever asks it logs in."""
+        """Skip the probe, which cannot authenticate."""

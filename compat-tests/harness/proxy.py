@@ -1,7 +1,7 @@
-"""A TCP proxy on loopback that can swallow a broker's answers: what was stored, the client does not know.
+"""A loopback TCP proxy that can drop a broker's responses.
 
-A broker that is killed at a random moment has nearly always answered what it stored. With the answers swallowed
-first, all that is in flight is stored and unacknowledged, and a client must send it again after the crash.
+A broker that is killed at a random moment has nearly always acknowledged what it stored. Dropping the responses first
+leaves in-flight batches stored but unacknowledged, so that the client must resend them after the crash.
 """
 
 from __future__ import annotations
@@ -15,39 +15,39 @@ from pykbroker_conformance.harness.rawwire import parse_address
 
 
 class SwallowingProxy:
-    """Forwards connections to `target` (HOST:PORT, may be set later); `swallow()` begins to drop answers."""
+    """A proxy that forwards connections to `target` (HOST:PORT), which may be set later."""
 
     def __init__(self) -> None:
         self.target = ""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = int(self._listener.getsockname()[1])
         self._changed = threading.Condition()
-        self._swallowing = False
-        self._swallowed = 0
+        self._dropping = False
+        self._dropped = 0
         self._socks: set[socket.socket] = set()
         self._threads: list[threading.Thread] = []
         self._start(self._accept)
 
     def swallow(self) -> None:
         with self._changed:
-            self._swallowing, self._swallowed = True, 0
+            self._dropping, self._dropped = True, 0
 
     def wait_swallowed(self, frames: int, timeout_s: float = 10.0) -> bool:
-        """Until so many answers were dropped since `swallow()`; False when time is up first."""
+        """Wait until this many responses were dropped, and return False on timeout."""
         with self._changed:
-            return self._changed.wait_for(lambda: self._swallowed >= frames, timeout_s)
+            return self._changed.wait_for(lambda: self._dropped >= frames, timeout_s)
 
     def forward(self) -> None:
-        """Cut every connection that lost answers, and forward again from now on."""
-        self._cut()
+        """Close all connections and resume forwarding."""
+        self._disconnect_all()
         with self._changed:
-            self._swallowing = False
+            self._dropping = False
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
-        self._cut()
+        self._disconnect_all()
         for thread in self._threads:
             thread.join(5)
 
@@ -56,7 +56,7 @@ class SwallowingProxy:
         self._threads.append(thread)
         thread.start()
 
-    def _cut(self) -> None:
+    def _disconnect_all(self) -> None:
         with self._changed:
             socks = list(self._socks)
         for sock in socks:
@@ -79,10 +79,10 @@ class SwallowingProxy:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with self._changed:
                 self._socks |= {client, broker}
-            self._start(self._requests, client, broker)
-            self._start(self._answers, broker, client)
+            self._start(self._forward_requests, client, broker)
+            self._start(self._forward_responses, broker, client)
 
-    def _requests(self, client: socket.socket, broker: socket.socket) -> None:
+    def _forward_requests(self, client: socket.socket, broker: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := client.recv(1 << 18):
                 broker.sendall(data)
@@ -91,15 +91,15 @@ class SwallowingProxy:
             self._socks -= {client}
         client.close()
 
-    def _answers(self, broker: socket.socket, client: socket.socket) -> None:
+    def _forward_responses(self, broker: socket.socket, client: socket.socket) -> None:
         pending = bytearray()
         with contextlib.suppress(OSError):
             while data := broker.recv(1 << 18):
                 pending += data
-                frames = _whole_frames(pending)
+                frames = _complete_frames(pending)
                 with self._changed:
-                    if frames and self._swallowing:
-                        self._swallowed += len(frames)
+                    if frames and self._dropping:
+                        self._dropped += len(frames)
                         self._changed.notify_all()
                         continue
                 if frames:
@@ -116,8 +116,8 @@ class SwallowingProxy:
                 sock.shutdown(socket.SHUT_RDWR)
 
 
-def _whole_frames(pending: bytearray) -> list[bytes]:
-    """Takes whole frames off the front, each with its length."""
+def _complete_frames(pending: bytearray) -> list[bytes]:
+    """Remove and return the complete frames at the start of the buffer, with their length prefixes."""
     frames, at = [], 0
     while len(pending) - at >= 4:
         end = at + 4 + struct.unpack_from(">i", pending, at)[0]

@@ -1,8 +1,7 @@
-"""A Kafka client of raw sockets: a handful of requests as bytes, standard library only.
+"""A minimal Kafka client on raw sockets, for a few requests in non-flexible versions.
 
-It is kept apart from `wire/` and from every client library on purpose: it probes brokers that those
-refuse, and it must not share a mistake with the broker under test. Layouts are the non-flexible
-versions, written out once.
+It deliberately uses neither `wire` nor a client library: it must probe brokers that these reject, and must not share a
+bug with the broker under test.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ PRODUCE, LIST_OFFSETS, METADATA, API_VERSIONS = 0, 2, 3, 18
 
 
 def parse_address(bootstrap: str) -> tuple[str, int]:
-    """`HOST:PORT` of the first of a bootstrap list."""
+    """Return (host, port) of the first address in a bootstrap list."""
     host, port = bootstrap.split(",")[0].rsplit(":", 1)
     return host.strip("[]"), int(port)
 
@@ -37,7 +36,7 @@ def read_exactly(sock: socket.socket, count: int) -> bytes:
 
 
 def read_frame(sock: socket.socket) -> bytes:
-    """One answer without its length: correlation id first."""
+    """Read one response, without its length prefix."""
     (size,) = struct.unpack(">i", read_exactly(sock, 4))
     return read_exactly(sock, size)
 
@@ -48,7 +47,7 @@ def string(text: str) -> bytes:
 
 
 def request(key: int, version: int, correlation_id: int, body: bytes, client_id: str = "raw") -> bytes:
-    """A whole frame with a request header v1; the correlation id stands at bytes 8 to 11."""
+    """Build a frame with request header v1. The correlation ID is in bytes 8 to 11."""
     header = struct.pack(">hhi", key, version, correlation_id) + string(client_id)
     return struct.pack(">i", len(header) + len(body)) + header + body
 
@@ -58,62 +57,64 @@ def with_correlation_id(frame: bytes, correlation_id: int) -> bytes:
 
 
 def api_versions(bootstrap: str, timeout_s: float = 5.0) -> dict[int, tuple[int, int]]:
-    """{key: (lowest, highest)} through ApiVersions v0, on a connection of its own."""
+    """Return {API key: (lowest, highest)} from ApiVersions v0."""
     with connect(bootstrap, timeout_s) as sock:
         sock.sendall(request(API_VERSIONS, 0, 7, b""))
-        answer = read_frame(sock)
-    if len(answer) < 10:
-        raise ValueError(f"ApiVersions v0 was answered with {len(answer)} bytes; 10 are the least")
-    correlation_id, error, count = struct.unpack_from(">ihi", answer)
+        response = read_frame(sock)
+    if len(response) < 10:
+        raise ValueError(f"the ApiVersions v0 response has {len(response)} bytes; the minimum is 10")
+    correlation_id, error, count = struct.unpack_from(">ihi", response)
     if correlation_id != 7 or error:
         raise ValueError(
-            f"ApiVersions v0 was answered with correlation id {correlation_id} for 7, error {error}"
+            f"the ApiVersions v0 response has correlation ID {correlation_id} (expected 7) and error code {error}"
         )
-    return {key: (low, high) for key, low, high in struct.iter_unpack(">hhh", answer[10 : 10 + 6 * count])}
+    return {key: (low, high) for key, low, high in struct.iter_unpack(">hhh", response[10 : 10 + 6 * count])}
 
 
 def metadata_request(correlation_id: int, *topics: str, version: int = 4) -> bytes:
-    """Metadata v4 of the named topics (none: brokers only), which may be created by asking."""
+    """Build a Metadata request that allows auto-creation. Without topics, it requests only the brokers."""
     body = struct.pack(">i", len(topics)) + b"".join(map(string, topics)) + b"\1"
     return request(METADATA, version, correlation_id, body)
 
 
 def broker_count(bootstrap: str, timeout_s: float = 5.0) -> int:
-    """How many brokers Metadata names: 0 while a broker is up but not yet in its own cluster."""
+    """Return the number of brokers in Metadata, which is 0 until the broker has joined its cluster."""
     with connect(bootstrap, timeout_s) as sock:
         sock.sendall(metadata_request(8))
-        answer = read_frame(sock)
-    return int(struct.unpack_from(">i", answer, 8)[0])  # correlation id, throttle_time_ms, count
+        response = read_frame(sock)
+    return int(struct.unpack_from(">i", response, 8)[0])  # correlation id, throttle_time_ms, count
 
 
 def list_offsets_request(correlation_id: int, topic: str, partitions: int) -> bytes:
-    """ListOffsets v1 of the next offset of partitions 0 to `partitions` - 1."""
+    """Build a ListOffsets v1 for the log end offsets of the first `partitions` partitions."""
     body = struct.pack(">ii", -1, 1) + string(topic) + struct.pack(">i", partitions)
     body += b"".join(struct.pack(">iq", index, -1) for index in range(partitions))
     return request(LIST_OFFSETS, 1, correlation_id, body)
 
 
 def partition_errors(bootstrap: str, topic: str, partitions: int, timeout_s: float = 5.0) -> set[int]:
-    """The error codes, 0 too, that ListOffsets gives for these partitions: {0} when all have their leader."""
+    """Return the ListOffsets error codes of these partitions: {0} if all have a leader."""
     with connect(bootstrap, timeout_s) as sock:
         sock.sendall(list_offsets_request(9, topic, partitions))
-        answer = read_frame(sock)
-    (size,) = struct.unpack_from(">h", answer, 8)
+        response = read_frame(sock)
+    (size,) = struct.unpack_from(">h", response, 8)
     start = 10 + size + 4
-    return {error for _, error, _, _ in struct.iter_unpack(">ihqq", answer[start : start + 22 * partitions])}
+    return {
+        error for _, error, _, _ in struct.iter_unpack(">ihqq", response[start : start + 22 * partitions])
+    }
 
 
 def produce_request(correlation_id: int, topic: str, batch: bytes, version: int = 7, acks: int = -1) -> bytes:
-    """Produce v7 of one batch to partition 0."""
+    """Build a Produce of one batch to partition 0."""
     body = struct.pack(">hhii", -1, acks, 5000, 1) + string(topic)
     body += struct.pack(">iii", 1, 0, len(batch)) + batch
     return request(PRODUCE, version, correlation_id, body)
 
 
-def produce_error(answer: bytes) -> int:
-    """The error code of partition 0 in an answer to `produce_request`."""
-    (size,) = struct.unpack_from(">h", answer, 8)
-    return int(struct.unpack_from(">h", answer, 10 + size + 8)[0])
+def produce_error(response: bytes) -> int:
+    """Return the error code from a response to `produce_request`."""
+    (size,) = struct.unpack_from(">h", response, 8)
+    return int(struct.unpack_from(">h", response, 10 + size + 8)[0])
 
 
 def _crc32c_table() -> list[int]:
@@ -136,7 +137,7 @@ def crc32c(data: bytes) -> int:
 
 
 def varint(number: int) -> bytes:
-    """Zigzag varint."""
+    """Encode a zigzag varint."""
     number = ((number << 1) ^ (number >> 63)) & (1 << 64) - 1
     out = bytearray()
     while number > 0x7F:
@@ -147,7 +148,7 @@ def varint(number: int) -> bytes:
 
 
 def record_batch(value: bytes, timestamp_ms: int) -> bytes:
-    """A v2 batch of one record without key, headers or producer id."""
+    """Build a v2 batch with one record and no key, headers or producer ID."""
     record = b"\0" + varint(0) + varint(0) + varint(-1) + varint(len(value)) + value + varint(0)
     record = varint(len(record)) + record
     covered = struct.pack(">hiqqqhii", 0, 0, timestamp_ms, timestamp_ms, -1, -1, -1, 1) + record

@@ -13,17 +13,17 @@ import java.util.Base64;
 import java.util.List;
 import java.util.Scanner;
 
-/** Runs Kafka's scripts in one process (scripts.py). Each line of standard input has what the script reads, its class, and its
- *  arguments: in base64, with tabs between them. Behind what a script prints stand the sign NUL and its exit code. */
+/** Runs Kafka's scripts in one JVM (scripts.py). Each input line holds a script's standard input, class and arguments,
+ *  in base64 and separated by tabs. A script's output is followed by NUL and its exit code. */
 public class RunScripts {
     private static final long LIMIT_MS = 60_000;
     private static final int TOOK_TOO_LONG = 124;
 
-    /** In place of the end of the process. No script catches it, other than an exception. */
+    /** Thrown instead of exiting. It is an Error, so that scripts do not catch it. */
     private static class Ended extends Error {
     }
 
-    /** What a script prints once it has ended is not printed: its process would be gone. */
+    /** Once it is set, further output is dropped, as if the process had exited. */
     private static volatile Integer exitCode;
 
     private static void end(int code) {
@@ -34,10 +34,10 @@ public class RunScripts {
         throw new Ended();
     }
 
-    /** Where Kafka's class Exit is, by version. */
+    /** The package of Kafka's Exit class, which varies by release. */
     private static final String[] PACKAGES = {"org.apache.kafka.common.utils.internals", "org.apache.kafka.common.utils"};
 
-    /** What scripts leave to the end of the process, such as sending what they have read. */
+    /** The scripts' shutdown hooks, which for example flush a producer. */
     private static final List<Runnable> AT_ITS_END = new ArrayList<>();
 
     private static void keepHooks() throws ReflectiveOperationException {
@@ -51,7 +51,7 @@ public class RunScripts {
                 Class.forName(name + ".Exit").getMethod("setShutdownHookAdder", hooks).invoke(null, keeper);
                 return;
             } catch (ClassNotFoundException elsewhere) {
-                // in the next one
+                // Try the next package.
             }
         }
         throw new ClassNotFoundException("Exit");
@@ -69,7 +69,7 @@ public class RunScripts {
         }
     }
 
-    /** Some of Java's own classes ask it, and not the guard. */
+    /** Some JDK classes consult the policy instead of the security manager. */
     @SuppressWarnings("removal")
     private static class All extends Policy {
         @Override

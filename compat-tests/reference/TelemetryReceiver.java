@@ -7,7 +7,7 @@ import org.apache.kafka.server.telemetry.ClientTelemetry;
 import org.apache.kafka.server.telemetry.ClientTelemetryPayload;
 import org.apache.kafka.server.telemetry.ClientTelemetryReceiver;
 
-/** With it among its `metric.reporters` Apache Kafka takes metrics from clients (KIP-714). They go nowhere. */
+/** A `metric.reporters` class that makes Apache Kafka accept client metrics (KIP-714). It discards them. */
 @SuppressWarnings("deprecation")
 public class TelemetryReceiver implements MetricsReporter, ClientTelemetry, ClientTelemetryReceiver {
     @Override

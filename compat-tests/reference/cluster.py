@@ -1,4 +1,4 @@
-"""Apache Kafka as a cluster: 4.x in KRaft mode, where each node is broker and controller, 3.9.2 with one ZooKeeper."""
+"""An Apache Kafka cluster: 4.x with combined KRaft nodes, or 3.9.2 with one ZooKeeper."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ SHARE_STATE = {
 
 
 class KafkaCluster(Cluster):
-    """version: one of VERSIONS."""
-
     nodes: list[ApacheKafka]
 
     def __init__(

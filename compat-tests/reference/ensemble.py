@@ -1,4 +1,4 @@
-"""An Apache ZooKeeper ensemble on this machine: one of three members may be killed, and the others go on."""
+"""A local Apache ZooKeeper ensemble."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from pathlib import Path
 from pykbroker_conformance.harness.process import free_port
 from pykbroker_conformance.reference.kafka import ZooKeeperServer, jars, java_command
 
-# Ticks of 500 ms: a member that is gone is noticed after five of them, and one that comes has twenty to catch up.
+# In ticks of 500 ms: a failed member is detected after 5, and a joining member has 20 to catch up.
 TIMES = {"initLimit": "20", "syncLimit": "5"}
 
 
 class Member(ZooKeeperServer):
-    """One server of an ensemble. ports: for followers and for elections, of every member by its number."""
+    """An ensemble member. `ports` maps each server ID to its (quorum port, election port)."""
 
     def __init__(self, work_dir: Path, version: str, number: int, ports: dict[int, tuple[int, int]]) -> None:
         servers = {f"server.{each}": f"127.0.0.1:{peers}:{votes}" for each, (peers, votes) in ports.items()}
@@ -27,8 +27,6 @@ class Member(ZooKeeperServer):
 
 
 class ZooKeeperEnsemble:
-    """`members` serve together at `bootstrap`, HOST:PORT of each with commas between."""
-
     def __init__(self, work_dir: Path, version: str = "3.9.3", size: int = 3) -> None:
         ports = {number: (free_port(), free_port()) for number in range(1, size + 1)}
         self.members = [Member(work_dir / str(number), version, number, ports) for number in ports]
@@ -38,8 +36,7 @@ class ZooKeeperEnsemble:
         return ",".join(member.bootstrap for member in self.members)
 
     def start(self) -> None:
-        """Raises: Unavailable, StartFailed."""
-        for member in self.members:  # none serves before most of them are there
+        for member in self.members:  # No member is ready before a quorum runs.
             member.launch()
         for member in self.members:
             member.wait_ready()

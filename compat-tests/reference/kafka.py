@@ -1,14 +1,8 @@
-"""Apache Kafka itself, as a reference: what it does is the specification, and a test that it fails is
-wrong.
+"""Apache Kafka as the reference broker.
 
-Jars come from Maven through the small poms beside this file, once, into `.cache/` (not in git). 4.x
-runs in KRaft mode as one node that is broker and controller; formatting a folder costs a JVM start, so
-it is done once and copied. 3.9.2 runs in ZooKeeper mode beside a ZooKeeper process with its own class
-path. A small heap, the serial collector and the C1 compiler alone bring a broker up in a second or two;
-`tuned_for_speed` gives the JVM's own choices instead, for measurements.
-
-`observable` brokers have the settings of observable.properties and four listeners each, PLAINTEXT the first. cluster.py runs
-several of them as one cluster.
+Maven downloads the jars into `.cache/` on first use. Kafka 4.x runs as one combined KRaft node, whose log directory is
+formatted once and then copied, to save a JVM start. Kafka 3.9.2 runs with a separate ZooKeeper process. A small heap,
+the serial collector and the C1 compiler make startup fast; `tuned_for_speed` turns them off for benchmarks.
 """
 
 from __future__ import annotations
@@ -31,11 +25,11 @@ QUICK_START = ["-Xmx256m", "-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAt
 PROTOCOL_MAP = ",".join(
     ["CONTROLLER:PLAINTEXT", *(f"{name}:{name}" for name in ("PLAINTEXT", *observable.PROTOCOLS))]
 )
-RECEIVER = "TelemetryReceiver"  # for `metric.reporters`: a class of ours, beside this file
+RECEIVER = "TelemetryReceiver"  # For `metric.reporters`; see TelemetryReceiver.java.
 CLUSTER_ID = "cHlrYnJva2VyLXJlZmVyZW"  # 16 bytes in URL-safe base64
 
-# One node, tests: replication 1, no waiting for a group's first members, few internal partitions (Kafka
-# creates each as a folder with files), and a short memory for a broker that was killed and comes again.
+# Settings for tests on one node: no replication, no initial rebalance delay, few internal partitions (each costs a
+# directory), and short sessions so that a killed broker can register again soon.
 COMMON = {
     "offsets.topic.replication.factor": "1",
     "offsets.topic.num.partitions": "4",
@@ -59,10 +53,7 @@ ZOOKEEPER = {**COMMON, "broker.id": "0", "zookeeper.session.timeout.ms": "2000"}
 
 
 def jars(artifact: str) -> Path:
-    """The folder of jars of `poms/<artifact>.xml`, fetched with Maven if it is not there yet.
-
-    Raises: Unavailable.
-    """
+    """Return the directory with the jars of `poms/<artifact>.xml`, downloading them if needed, or raise Unavailable."""
     target = CACHE / artifact
     if (target / "complete").exists():
         return target
@@ -87,7 +78,7 @@ def _fetch(artifact: str, target: Path) -> None:
 
 
 def receiver(jars_dir: Path) -> Path:
-    """The folder of the compiled class RECEIVER. Raises: Unavailable."""
+    """Compile RECEIVER and return its class directory."""
     target = jars_dir / "classes"
     with alone(target):
         if not target.exists():
@@ -110,9 +101,13 @@ def write_properties(path: Path, settings: dict[str, str]) -> Path:
 
 
 class ApacheKafka(BrokerProcess):
-    """Kafka 4.4.0 in KRaft mode: one node, broker and controller. Settings override those above.
+    """Kafka 4.4.0 as a combined KRaft node.
 
-    node, controllers: of one of several nodes, its id and the addresses (HOST:PORT) by which all of them form a quorum.
+    Args:
+        settings: Overrides for the defaults above.
+        is_observable: Use observable.properties, with all its listeners.
+        controllers: The controller address of each node ID, in a cluster.
+        protocols: Listeners in addition to PLAINTEXT.
     """
 
     name = "kafka-4.4.0"
@@ -130,7 +125,6 @@ class ApacheKafka(BrokerProcess):
         controllers: dict[int, str] | None = None,
         protocols: Sequence[str] = (),
     ) -> None:
-        """protocols: of further listeners, beside PLAINTEXT; is_observable has all of them."""
         super().__init__(work_dir)
         self.settings = settings or {}
         self.node = node
@@ -138,7 +132,7 @@ class ApacheKafka(BrokerProcess):
         self.options = ["-Xmx1g"] if tuned_for_speed else QUICK_START
         self.is_observable = is_observable
         self.protocols: Sequence[str] = observable.PROTOCOLS if is_observable else protocols
-        self.listeners: dict[str, str] = {}  # protocol -> HOST:PORT of the further ones
+        self.listeners: dict[str, str] = {}  # By protocol, without PLAINTEXT.
         self.ca_file: Path | None = None
 
     @property
@@ -157,10 +151,10 @@ class ApacheKafka(BrokerProcess):
         return {**settings, "ssl.keystore.location": str(identity.key_store)}
 
     def _client_listeners(self) -> str:
-        """The value of `listeners`, without a controller's."""
+        """Return the value of `listeners`, without the controller listener."""
         self.listeners = {name: f"127.0.0.1:{free_port()}" for name in self.protocols}
-        everyone = {"PLAINTEXT": self.bootstrap, **self.listeners}
-        return ",".join(f"{name}://{address}" for name, address in everyone.items())
+        all_listeners = {"PLAINTEXT": self.bootstrap, **self.listeners}
+        return ",".join(f"{name}://{address}" for name, address in all_listeners.items())
 
     def command(self) -> list[str]:
         jars_dir = jars(self.artifact)
@@ -174,7 +168,7 @@ class ApacheKafka(BrokerProcess):
         return command
 
     def _prepare(self, jars_dir: Path, properties: Path) -> None:
-        """Properties and a formatted folder."""
+        """Write the properties file and format the log directories."""
         controllers = self.controllers or {self.node: f"127.0.0.1:{free_port()}"}
         clients = self._client_listeners()
         own = {
@@ -185,20 +179,17 @@ class ApacheKafka(BrokerProcess):
             "controller.quorum.voters": ",".join(f"{i}@{address}" for i, address in controllers.items()),
         }
         write_properties(properties, {**self._settings(), **own})
-        shutil.copytree(formatted_folder(jars_dir), self.data_dir)
+        shutil.copytree(formatted_log_dir(jars_dir), self.data_dir)
         if self.node:
-            identify(self.data_dir / "meta.properties", self.node)
-        for further in map(Path, self._settings()["log.dirs"].split(",")[1:]):
-            further.mkdir()
-            shutil.copy(self.data_dir / "meta.properties", further)
-            identify(further / "meta.properties", self.node)
+            assign_identity(self.data_dir / "meta.properties", self.node)
+        for log_dir in map(Path, self._settings()["log.dirs"].split(",")[1:]):
+            log_dir.mkdir()
+            shutil.copy(self.data_dir / "meta.properties", log_dir)
+            assign_identity(log_dir / "meta.properties", self.node)
 
 
-def formatted_folder(jars_dir: Path) -> Path:
-    """A log dir as StorageTool leaves it, made once: no address of a run is written in it.
-
-    Raises: StartFailed.
-    """
+def formatted_log_dir(jars_dir: Path) -> Path:
+    """Return a log directory that StorageTool has formatted. It contains no address, so runs can copy it."""
     target = jars_dir / "formatted"
     with alone(target):
         if target.exists():
@@ -221,8 +212,8 @@ def formatted_folder(jars_dir: Path) -> Path:
     return target
 
 
-def identify(meta: Path, node: int) -> None:
-    """Make the formatted folder that of another node: its id, and a directory id of its own."""
+def assign_identity(meta: Path, node: int) -> None:
+    """Give a copied log directory its own node ID and directory ID."""
     directory_id = base64.urlsafe_b64encode(os.urandom(16)).decode().rstrip("=").replace("-", "A", 1)
     own = {"node.id": str(node), "directory.id": directory_id}
     lines = [line.partition("=") for line in meta.read_text().splitlines() if not line.startswith("#")]
@@ -230,15 +221,13 @@ def identify(meta: Path, node: int) -> None:
 
 
 class ApacheKafka43(ApacheKafka):
-    """Kafka 4.3.1, the release before."""
-
     name = "kafka-4.3.1"
     version = "4.3.1"
     artifact = "kafka-4.3.1"
 
 
 class ZooKeeperServer(BrokerProcess):
-    """A standalone ZooKeeper; 3.8.4 is the one that Kafka 3.9.2 is built with. settings: beyond those below."""
+    """A standalone ZooKeeper. Kafka 3.9.2 is built with version 3.8.4."""
 
     def __init__(
         self,
@@ -269,16 +258,16 @@ class ZooKeeperServer(BrokerProcess):
         return java_command(jars(self.name), self.options, main, str(properties))
 
     def _answers(self) -> bool:
-        """`ruok` is answered before sessions are."""
+        """Probe with `srvr`, because `ruok` succeeds before the server accepts sessions."""
         with connect(self.bootstrap, 1.0) as sock:
             sock.sendall(b"srvr")
             return b"Mode: " in b"".join(iter(lambda: sock.recv(4096), b""))
 
 
 class ApacheKafkaWithZooKeeper(ApacheKafka):
-    """Kafka 3.9.2 in ZooKeeper mode, with a ZooKeeper of its own that outlives the broker's restarts.
+    """Kafka 3.9.2 in ZooKeeper mode. Its ZooKeeper keeps running while the broker restarts.
 
-    zookeeper: one that others share; it runs when the broker is started, and is not ended with it.
+    If a shared `zookeeper` is passed, the caller starts and stops it.
     """
 
     name = "kafka-3.9.2"

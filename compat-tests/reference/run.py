@@ -1,8 +1,6 @@
-"""Run Apache Kafka on free loopback ports and print its address; Ctrl-C or SIGTERM stops it and cleans up.
+"""Run Apache Kafka on free loopback ports and print its address. Ctrl-C or SIGTERM stops it and deletes its data.
 
-python compat-tests/reference/run.py [--version 4.4.0] [--kraft] [--nodes 3] [--observable] [--set key=value ...] [--fast]
-
-With --observable further lines are the options that the conformance suite takes for its other listeners.
+With --observable, it also prints the --listener and --credentials options for the conformance suite.
 """
 
 from __future__ import annotations
@@ -25,15 +23,17 @@ def main() -> int:
     )
     parser.add_argument("--version", choices=RELEASES, default=NEWEST)
     parser.add_argument("--kraft", action="store_true", help="KRaft mode for a release before 4.0")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a broker setting")
     parser.add_argument(
-        "--fast", action="store_true", help="1 GB heap and the whole compiler, for measurements"
+        "--set", action="append", default=[], metavar="KEY=VALUE", help="set a broker setting"
     )
-    parser.add_argument("--nodes", type=int, default=1, help="brokers of the cluster")
-    parser.add_argument("--observable", action="store_true", help="the settings of observable.properties")
+    parser.add_argument(
+        "--fast", action="store_true", help="use a 1 GB heap and the full JIT compiler, for benchmarks"
+    )
+    parser.add_argument("--nodes", type=int, default=1, help="number of brokers")
+    parser.add_argument("--observable", action="store_true", help="use the settings of observable.properties")
     arguments = parser.parse_args()
     if arguments.nodes > 1 and arguments.fast:
-        parser.error("several nodes do not run for measurements")
+        parser.error("--fast works only with a single node")
     if arguments.nodes > 1 and (arguments.kraft or arguments.version not in VERSIONS):
         parser.error(f"--nodes works with {', '.join(VERSIONS)} and without --kraft")
     settings = dict(item.split("=", 1) for item in arguments.set)

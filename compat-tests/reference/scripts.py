@@ -1,8 +1,4 @@
-"""Kafka's own scripts, all in one Java process: a hundred of them take a minute, and not ten.
-
-with KafkasScripts("4.4.0", folder) as kafkas:
-    done = kafkas.run("kafka-topics", ["--bootstrap-server", address, "--list"])
-"""
+"""Kafka's command-line tools, run in one shared JVM to save its startup time."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from typing import NamedTuple, Self
 from pykbroker_conformance.reference.kafka import jars, java_command
 
 PROGRAM = Path(__file__).with_name("RunScripts.java")
-TOOK_TOO_LONG = 124
+TIMED_OUT = 124
 TOOLS = "org.apache.kafka.tools"
 CLASSES = {
     "kafka-acls": f"{TOOLS}.AclCommand",
@@ -53,19 +49,17 @@ OLDER_CLASSES = {
         "kafka-console-producer": "kafka.tools.ConsoleProducer",
     }
 }
-"""Of versions that have them elsewhere."""
+"""The classes that have another name in older releases."""
 
 
 class Done(NamedTuple):
-    """What a script has printed, and its exit code."""
-
     code: int
     out: str
     err: str
 
 
 class KafkasScripts:
-    """folder: where they run, and find the files that their options name."""
+    """A runner for Kafka's scripts. `folder` is their working directory."""
 
     def __init__(self, version: str, folder: Path) -> None:
         self._version = version
@@ -74,22 +68,21 @@ class KafkasScripts:
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115
 
     def run(self, script: str, words: Sequence[str], stdin: bytes = b"") -> Done:
-        """Raises: Unavailable."""
         self.begin(script, words, stdin)
         return self.end()
 
     def begin(self, script: str, words: Sequence[str], stdin: bytes = b"") -> None:
-        """`end` waits for it. Raises: Unavailable."""
+        """Start a script. `end` waits for it."""
         if self._process is None:
             self._process = self._launch()
         name = OLDER_CLASSES.get(self._version, {}).get(script, CLASSES[script])
         assert self._process.stdin is not None
-        given = [stdin, name.encode(), *(word.encode() for word in words)]
-        self._process.stdin.write(b"\t".join(map(b64encode, given)) + b"\n")
+        fields = [stdin, name.encode(), *(word.encode() for word in words)]
+        self._process.stdin.write(b"\t".join(map(b64encode, fields)) + b"\n")
         self._process.stdin.flush()
 
     def end(self) -> Done:
-        assert self._process is not None, "not begun"
+        assert self._process is not None, "no script was started"
         assert self._process.stdout is not None
         printed = []
         for line in self._process.stdout:
@@ -98,13 +91,12 @@ class KafkasScripts:
             if is_last:
                 break
         else:
-            raise RuntimeError(f"Kafka's scripts ended: {self._said()}")
-        if int(code) == TOOK_TOO_LONG:
+            raise RuntimeError(f"the JVM that runs Kafka's scripts exited: {self._take_stderr()}")
+        if int(code) == TIMED_OUT:
             self.close()
-        return Done(int(code), b"".join(printed).decode(errors="replace"), self._said())
+        return Done(int(code), b"".join(printed).decode(errors="replace"), self._take_stderr())
 
     def _launch(self) -> subprocess.Popen[bytes]:
-        """Raises: Unavailable."""
         options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Djava.security.manager=allow"]
         return subprocess.Popen(
             java_command(jars(f"kafka-{self._version}"), options, str(PROGRAM)),
@@ -114,13 +106,13 @@ class KafkasScripts:
             cwd=self._folder,
         )
 
-    def _said(self) -> str:
-        """On standard error, since the last time."""
+    def _take_stderr(self) -> str:
+        """Return and clear the standard error output."""
         self._errors.seek(0)
-        said = self._errors.read().decode(errors="replace")
+        stderr = self._errors.read().decode(errors="replace")
         self._errors.seek(0)
         self._errors.truncate()
-        return said
+        return stderr
 
     def close(self) -> None:
         if self._process is not None:

@@ -179,7 +179,7 @@ def arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> list[str]:
     options = {
         "--start": plan.start,
         "--bootstrap": None if plan.start else plan.address,
-        "--hasty": plan.patience,
+        "--check-timeout": plan.patience,
         "--clients": plan.clients,
         "--case-versions": "some" if plan.quick else None,
         "--command-config": plan.command_config,

@@ -101,7 +101,7 @@ def test_a_broker_that_the_suite_starts() -> None:
     case = "restarts/test_after_a_restart.py::test_producer_ids_go_on"
     words = [sys.executable, "-m", "pykbroker", "conformance", "--start", command, case]
     done = subprocess.run(words, capture_output=True, text=True)
-    assert done.stdout.startswith("sh answers 1 of 1 checks as Apache Kafka does."), done.stderr
+    assert done.stdout.startswith("sh matches Apache Kafka in 1 of 1 checks."), done.stderr
     assert done.returncode == 0
 
 
@@ -147,5 +147,5 @@ def test_a_broker_that_wants_a_login(anywhere: Run, tmp_path: Path) -> None:
         done = subprocess.run([*command, "--command-config", own], capture_output=True, text=True)
     assert refused.code == 69
     assert "--command-config FILE with security.protocol=SASL_PLAINTEXT" in refused.err
-    assert "Wrong: nothing. Right: groups." in done.stdout, done.stderr
+    assert "Failing areas: none. Passing areas: groups." in done.stdout, done.stderr
     assert done.returncode == 0

@@ -1,16 +1,14 @@
-"""Asks each broker that can be started here the whole suite, and writes docs/generated/conformance.md from what came.
+"""Run the conformance suite against each available broker, and update docs/generated/conformance.md.
 
-    python -m tests.suite.results                          all brokers, one after the other
-    python -m tests.suite.results tansu kfake              these; the page keeps what it says of the others
-    python -m tests.suite.results pykbroker-x3             three pykbrokers as one cluster
-    python -m tests.suite.results --cases compat-tests/cases/schema --page FILE     a part, into another file
-    python -m tests.suite.results pykbroker --times 10     ten runs in a row, and which checks do not end alike
-    python -m tests.suite.results --only-page tansu        no run: its last one here is taken into the page
+    python -m tests.suite.results                          all brokers, one at a time
+    python -m tests.suite.results tansu kfake              only these; the others keep their results
+    python -m tests.suite.results pykbroker-x3             a cluster of three pykbrokers
+    python -m tests.suite.results --cases compat-tests/cases/schema --page FILE     some cases, into another file
+    python -m tests.suite.results pykbroker --times 10     ten runs, listing the checks whose outcome varies
+    python -m tests.suite.results --only-page tansu        no run; use the cached report
 
-The JSON report of each broker's last run stays in `.cache/results/` (not in git). A broker that cannot be had or started is
-named with the reason. What a single pykbroker or Kafka cannot show for want of other brokers is asked of three. Each has its
-minutes: what was not asked until then counts as "not asked". Peers are asked hastily (compat-tests/frame/haste.py), and one
-that died or hangs is started again.
+Each broker's last JSON report is cached in compat-tests/.cache/results/. For pykbroker and Apache Kafka, the checks
+that need several brokers are rerun on a cluster of three.
 """
 
 from __future__ import annotations
@@ -38,16 +36,16 @@ ROOT = Path(__file__).parents[2]
 SUITE = ROOT / "compat-tests"
 CACHE = SUITE / ".cache" / "results"
 PAGE = ROOT / "docs" / "generated" / "conformance.md"
-HASTY_S = 8
-STOP_S = 300  # after the time of a run
+CHECK_TIMEOUT_S = 8
+STOP_S = 300  # Grace period after --minutes.
 
-CLUSTER = 3  # brokers, where one cannot show it
-AS_CLUSTER = f"-x{CLUSTER}"  # behind the name of a broker: so many of them
+CLUSTER = 3  # For the checks that need several brokers.
+AS_CLUSTER = f"-x{CLUSTER}"  # Suffix of a cluster's name.
 
 KAFKAS = {f"kafka-{version}": kind for version, kind in kafka.VERSIONS.items()}
-ALONE: dict[str, type[BrokerProcess]] = {"pykbroker": PykbrokerProcess, **KAFKAS}
-CLUSTERS = {name + AS_CLUSTER: kind for name, kind in ALONE.items()}
-BROKERS = ALONE | CLUSTERS | PEERS  # the page's order
+SINGLE_BROKERS: dict[str, type[BrokerProcess]] = {"pykbroker": PykbrokerProcess, **KAFKAS}
+CLUSTERS = {name + AS_CLUSTER: kind for name, kind in SINGLE_BROKERS.items()}
+BROKERS = SINGLE_BROKERS | CLUSTERS | PEERS  # In the page's order.
 
 
 def arguments() -> argparse.Namespace:
@@ -55,34 +53,33 @@ def arguments() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("brokers", nargs="*", metavar="NAME", help=", ".join(BROKERS))
-    parser.add_argument("--cases", metavar="PATH", help="what is asked, instead of all")
+    parser.add_argument("--cases", metavar="PATH", help="run only these cases")
     parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--minutes", type=float, default=30.0, help="for each broker")
-    parser.add_argument("--times", type=int, default=1, help="so many runs in a row; the last is shown")
+    parser.add_argument("--minutes", type=float, default=30.0, help="time limit for each broker")
+    parser.add_argument("--times", type=int, default=1, help="number of runs; the page shows the last")
     parser.add_argument("--page", type=Path, default=PAGE, metavar="FILE")
     parser.add_argument("--only-page", action="store_true")
     options = parser.parse_args()
     if unknown := [name for name in options.brokers if name not in BROKERS]:
-        parser.error(f"no broker is named {', '.join(unknown)}; there are {', '.join(BROKERS)}")
+        parser.error(f"unknown broker {', '.join(unknown)}; choose from {', '.join(BROKERS)}")
     return options
 
 
-def how(name: str) -> list[str]:
-    """The options with which the suite starts that broker."""
+def broker_options(name: str) -> list[str]:
     if name in PEERS:
-        return ["--peer", name, "--hasty", str(HASTY_S)]
+        return ["--peer", name, "--check-timeout", str(CHECK_TIMEOUT_S)]
     kind = name.removesuffix(AS_CLUSTER)
     reference = ["--reference", kind.removeprefix("kafka-")] if kind in KAFKAS else []
     return [*reference, *(["--nodes", str(CLUSTER)] if name in CLUSTERS else [])]
 
 
-def what(name: str) -> list[str]:
-    """All cases; of peers no scenarios of clients, which would spend their time in waiting."""
+def test_paths(name: str) -> list[str]:
+    """Return the test paths. Other brokers skip the client scenarios, which would mostly time out."""
     return [str(SUITE / "cases"), *([] if name in PEERS else [str(SUITE / "clients")])]
 
 
-def lack(name: str) -> str | None:
-    """Why the broker cannot be started here; None: it can."""
+def unavailable_reason(name: str) -> str | None:
+    """Return why the broker cannot start on this machine, or None."""
     try:
         with BROKERS[name]():
             return None
@@ -91,71 +88,72 @@ def lack(name: str) -> str | None:
 
 
 def run(name: str, options: argparse.Namespace) -> None:
-    """One broker: its report goes to the cache."""
+    """Test one broker and cache its report."""
     report = CACHE / f"{name}.json"
-    if why := lack(name):
+    if why := unavailable_reason(name):
         report.write_text(json.dumps(unavailable(name, why), indent=1) + "\n")
         print(f"{name}: {why}", flush=True)
         return
     verdicts: dict[str, set[str]] = {}
     for number in range(options.times):
-        seen = once(name, options)
-        for check in seen["checks"]:
+        data = run_suite(name, options)
+        for check in data["checks"]:
             verdicts.setdefault(check["id"], set()).add(check["verdict"])
-        seen["runs"] = number + 1
-        seen["unsteady"] = sorted(check for check, ends in verdicts.items() if len(ends) > 1)
-        report.write_text(json.dumps(seen, indent=1) + "\n")
-        print(f"{name}, run {number + 1}: {len(seen['unsteady'])} checks did not end as before", flush=True)
-        for check in seen["unsteady"]:
+        data["runs"] = number + 1
+        data["unsteady"] = sorted(check for check, outcomes in verdicts.items() if len(outcomes) > 1)
+        report.write_text(json.dumps(data, indent=1) + "\n")
+        print(f"{name}, run {number + 1}: {len(data['unsteady'])} checks changed their outcome", flush=True)
+        for check in data["unsteady"]:
             print(f"    {check}: {', '.join(sorted(verdicts[check]))}", flush=True)
 
 
-def once(name: str, options: argparse.Namespace) -> dict[str, Any]:
-    """The report of one run of the suite."""
-    seen = ask(name, [options.cases] if options.cases else what(name), how(name), options)
-    if name not in PEERS and (left := for_a_cluster(seen)):
-        replace(seen, ask(name, left, [*how(name), "--nodes", str(CLUSTER)], options))
-    return seen
+def run_suite(name: str, options: argparse.Namespace) -> dict[str, Any]:
+    data = run_pytest(
+        name, [options.cases] if options.cases else test_paths(name), broker_options(name), options
+    )
+    if name not in PEERS and (left := checks_needing_cluster(data)):
+        replace(data, run_pytest(name, left, [*broker_options(name), "--nodes", str(CLUSTER)], options))
+    return data
 
 
-def ask(name: str, cases: Sequence[str], how: Sequence[str], options: argparse.Namespace) -> dict[str, Any]:
-    """The report of one run of pytest."""
+def run_pytest(
+    name: str, cases: Sequence[str], broker_options: Sequence[str], options: argparse.Namespace
+) -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="results-") as folder:
         fresh = Path(folder) / "report.json"
         command = [sys.executable, "-m", "pytest", "-q", "--tb=no", "--no-header", "-p", "no:cacheprovider"]
         command += ["-n", str(options.workers), "--dist", "loadgroup", f"--report-json={fresh}"]
-        command += [f"--minutes={options.minutes}", *how, *cases]
+        command += [f"--minutes={options.minutes}", *broker_options, *cases]
         code = subprocess.run(command, cwd=ROOT, timeout=options.minutes * 60 + STOP_S).returncode
         if not fresh.exists():
-            sys.exit(f"{name}: pytest ended with {code} and wrote no report")
+            sys.exit(f"{name}: pytest exited with code {code} and wrote no report")
         read: dict[str, Any] = json.loads(fresh.read_text())
         return read
 
 
-def for_a_cluster(seen: dict[str, Any]) -> list[str]:
-    """The checks that need more brokers than there were."""
+def checks_needing_cluster(data: dict[str, Any]) -> list[str]:
+    """Return the checks that were skipped for lack of brokers."""
     return [
         check["id"]
-        for check in seen["checks"]
+        for check in data["checks"]
         if check["verdict"] == NOT_OBSERVABLE and check["reason"].startswith(FEW_BROKERS)
     ]
 
 
-def replace(seen: dict[str, Any], later: dict[str, Any]) -> None:
-    """What a later run saw takes the place of what stood in the first."""
+def replace(data: dict[str, Any], later: dict[str, Any]) -> None:
+    """Replace results with those of a later run."""
     found = {check["id"]: check for check in later["checks"]}
-    seen["checks"] = [found.get(check["id"], check) for check in seen["checks"]]
-    seen["duration_s"] += later["duration_s"]
+    data["checks"] = [found.get(check["id"], check) for check in data["checks"]]
+    data["duration_s"] += later["duration_s"]
 
 
 def unavailable(name: str, why: str) -> dict[str, object]:
-    """What stands in the cache for a broker that cannot be asked."""
     date = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
     return {"broker": {"name": name, "version": ""}, "date": date, "unavailable": why}
 
 
 def page(before: str, names: Iterable[str]) -> str:
-    """The page as it was, with the last runs of these brokers."""
+    """Return the page, updated with the cached reports of these brokers."""
     entries = {entry.name: entry for entry in (entries_on(before) if before else [])}
     for name in names:
         report = CACHE / f"{name}.json"

@@ -1,4 +1,4 @@
-"""An address that is wrong, or where nobody answers, is told once, and so is a file that cannot be used."""
+"""A bad or unreachable address and an unusable credentials file are each reported once."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.parametrize(
-    ("given", "told"), [("1", "no broker answers there"), ("localhost", "not HOST:PORT")]
+    ("given", "message"), [("1", "cannot connect to the broker"), ("localhost", "not HOST:PORT")]
 )
-def test_no_broker_no_checks(given: str, told: str) -> None:
+def test_bad_address_is_a_usage_error(given: str, message: str) -> None:
     command = [
         sys.executable,
         "-m",
@@ -31,17 +31,15 @@ def test_no_broker_no_checks(given: str, told: str) -> None:
     ]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=100)
     assert done.returncode == pytest.ExitCode.USAGE_ERROR
-    assert told in done.stderr
+    assert message in done.stderr
     assert len(done.stderr.strip().splitlines()) == 1
 
 
 @pytest.mark.parametrize(
     ("given", "found"), [("localhost:9092", "127.0.0.1"), ("127.0.0.2:9092", "127.0.0.2")]
 )
-def test_a_broker_may_be_given_by_another_name(
-    given: str, found: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Cases compare what it says of itself with these addresses."""
+def test_bootstrap_address_may_be_an_alias(given: str, found: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Cases compare the addresses that the broker advertises with these."""
     brokers = [SimpleNamespace(node_id=7, host="127.0.0.1", port=9092)]
     monkeypatch.setattr(Subject, "_cluster", lambda _: SimpleNamespace(brokers=brokers))
     assert Subject(given).nodes == {7: (found, 9092)}
@@ -50,19 +48,19 @@ def test_a_broker_may_be_given_by_another_name(
 def test_a_case_may_need_a_single_broker() -> None:
     alone, three = SimpleNamespace(nodes={0: ()}), SimpleNamespace(nodes={0: (), 1: (), 2: ()})
     assert Brokers(at_most=1).lack(alone) is None
-    assert Brokers(at_most=1).lack(three) == "there are 3 brokers; needed: at most 1"
-    assert Brokers(3).lack(alone) == "the cluster has 1 brokers; needed: 3"
+    assert Brokers(at_most=1).lack(three) == "too many brokers: the cluster has 3, the case allows 1"
+    assert Brokers(3).lack(alone) == "too few brokers: the cluster has 1, the case needs 3"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_users_in_a_file_of_any_encoding(tmp_path: Path, encoding: str) -> None:
+def test_credentials_file_encodings(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "users.json"
     file.write_bytes('{"users": {"bob": {"password": "Grüße"}}}'.encode(encoding))
     assert read_credentials(file) == ({"bob": Account("Grüße")}, None)
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"users": ["bob"]}', '{"users": {"bob": {"password": null}}}'])
-def test_a_file_without_users(tmp_path: Path, text: str) -> None:
+def test_invalid_credentials_file_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "users.json"
     file.write_text(text)
     with pytest.raises(ValueError, match=r"."):

@@ -1,4 +1,4 @@
-"""House rules of the conformance suite: differences and known failures that are named exist."""
+"""Consistency of the cases with the documented differences, the known failures and the API list."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ COMPAT = ROOT / "compat-tests"
 
 
 def decorators() -> list[tuple[Path, ast.FunctionDef, ast.Call]]:
-    """(file, function, `case(...)`) of every case; a file may have names of its own for a case with some words given."""
+    """Return (file, function, decorator call) for every case, including those that use a partial of `case`."""
     found = []
     for path in sorted((COMPAT / "cases").rglob("test_*.py")):
         tree = ast.parse(path.read_text())
@@ -27,7 +27,7 @@ def decorators() -> list[tuple[Path, ast.FunctionDef, ast.Call]]:
 
 
 def _names_of_partial_cases(tree: ast.Module) -> Iterator[str]:
-    """`a` of `a = partial(case, ...)`."""
+    """Find the names that are defined as `partial(case, ...)`."""
     for node in tree.body:
         if isinstance(node, ast.Assign) and ast.unparse(node.value).startswith("partial(case,"):
             yield from (target.id for target in node.targets if isinstance(target, ast.Name))
@@ -63,7 +63,7 @@ def test_every_test_in_the_case_folders_is_a_case() -> None:
 
 
 def test_every_api_has_a_well_formed_request() -> None:
-    """Or stands with its reason among those that are not asked."""
+    """An API without such a request must be listed with a reason."""
     from pykbroker_conformance.cases.schema.requests import BUILDERS, CONTROLLERS_OWN, UNUSUAL
     from pykbroker_conformance.frame import all_requests, api_name
 
@@ -71,7 +71,7 @@ def test_every_api_has_a_well_formed_request() -> None:
     assert {api_name(api) for api in all_requests()} == known
 
 
-def test_a_run_over_some_versions_asks_the_ends_and_every_other_one_somewhere() -> None:
+def test_version_sampling_covers_every_version() -> None:
     from pykbroker_conformance.frame.cases import Case
     from wire.messages.fetch import FetchRequest
 
@@ -85,8 +85,8 @@ def test_a_run_over_some_versions_asks_the_ends_and_every_other_one_somewhere() 
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_known_failures_as_people_save_them(tmp_path: Path, encoding: str) -> None:
-    """The first line counts as the others do."""
+def test_known_failures_file_encodings(tmp_path: Path, encoding: str) -> None:
+    """A byte order mark must not hide the first entry."""
     from pykbroker_conformance.frame import known_failures
 
     file = tmp_path / "known.txt"

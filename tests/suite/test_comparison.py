@@ -1,4 +1,4 @@
-"""The page that compares brokers has the numbers of the reports that it is made from."""
+"""The broker comparison page matches the reports that it is generated from."""
 
 from __future__ import annotations
 
@@ -53,18 +53,18 @@ def page() -> str:
 
 def test_totals(page: str) -> None:
     assert (
-        "| good | 1.2 | 2001-02-03 04:05 UTC | 4.x | 4 | 0 | 0 | 0 | 0 | 0 | 0 | 0 | 100 % | 1.5 | 10, all the same |"
+        "| good | 1.2 | 2001-02-03 04:05 UTC | 4.x | 4 | 0 | 0 | 0 | 0 | 0 | 0 | 0 | 100 % | 1.5 | 10, identical |"
         in page
     )
-    # 3 passed, 5 failed, 1 known; one of the others had no time, and the run did not come to 6 of 20
+    # 3 passed, 5 failed and 1 is a known failure. 1 was skipped for time, and the run never reached 6 of 20.
     assert (
         "| mixed | 1.2 | 2001-02-03 04:05 UTC | 4.x | 3 | 5 | 1 | 1 | 2 | 1 | 0 | 7 | 33.3 % | 1.5 | 3, 1 checks differ |"
         in page
     )
 
 
-def test_who_was_not_asked_and_why(page: str) -> None:
-    assert "- gone was not asked (2001-02-03): no Go\n" in page
+def test_unavailable_broker_is_listed_with_reason(page: str) -> None:
+    assert "- gone was not tested (2001-02-03): no Go\n" in page
     assert "| gone |" not in page
 
 
@@ -76,8 +76,8 @@ def test_features(page: str) -> None:
 
 
 def test_failed_cases_with_their_versions(page: str) -> None:
-    assert "## good: what fails\n\nNothing.\n" in page
-    assert "<summary>6 checks of 3 cases</summary>" in page
+    assert "## good: failures\n\nNone.\n" in page
+    assert "<summary>6 checks in 3 cases</summary>" in page
     assert "- behaviour/a.py\n  - test_x v2-4, v9\n  - test_y v1 (known: not built)\n" in page
     assert "- hostile/b.py\n  - test_z\n" in page
 
@@ -86,23 +86,23 @@ def test_why_not_observable(page: str) -> None:
     assert "Not observable: no TLS (2)\n" in page
 
 
-def test_the_planted_score_is_there_if_there_is_one(page: str) -> None:
-    assert "## How the suite is checked" in page
+def test_mutation_score_is_optional(page: str) -> None:
+    assert "## Mutation testing of the suite" in page
     assert "First run: 1 of 2." in page
-    assert "How the suite is checked" not in comparison([], None)
+    assert "Mutation testing of the suite" not in comparison([], None)
 
 
-def test_all_means_all() -> None:
+def test_pass_rate_rounds_down() -> None:
     checks = [check("behaviour/a.py::test_x", "pass", version) for version in range(2000)]
     nearly = report(*checks, check("behaviour/a.py::test_x", "fail", 2000))
     assert "| 99.9 % |" in comparison([Entry.of(Run.read("nearly", nearly))], None)
 
 
-def test_the_page_is_its_own_memory(page: str) -> None:
+def test_page_round_trips(page: str) -> None:
     assert comparison(entries_on(page), "First run: 1 of 2.") == page
 
 
 def test_the_page_of_this_checkout_can_be_read() -> None:
     page = (Path(__file__).parents[2] / "docs" / "generated" / "conformance.md").read_text()
-    brokers, _, _ = page.partition("\n## How the suite is checked")
+    brokers, _, _ = page.partition("\n## Mutation testing of the suite")
     assert comparison(entries_on(page), None).startswith(brokers)

@@ -1,4 +1,4 @@
-"""What `make test` compiles ahead is what pytest would have made itself, and takes."""
+"""pytest uses the bytecode that `make test` precompiles."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ from _pytest.assertion import rewrite
 from tests.compile_all import cache_of, compile_file
 
 
-def test_pytest_takes_what_was_rewritten_ahead(tmp_path: Path) -> None:
+def test_pytest_uses_precompiled_bytecode(tmp_path: Path) -> None:
     path = tmp_path / "test_one.py"
     path.write_text("def test_one():\n    assert 1 + 1 == 3\n")
     compile_file(path)

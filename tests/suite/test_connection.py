@@ -1,4 +1,4 @@
-"""The suite's connections notice what is wrong with an answer: a scripted peer stands in for the broker."""
+"""The suite's connections detect invalid responses from a scripted peer."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pykbroker_conformance.frame import Closed, NoAnswer, WrongAnswer
+from pykbroker_conformance.frame import Closed, InvalidResponse, NoResponse
 from pykbroker_conformance.frame.connection import Connection
 from pykbroker_conformance.frame.exchanges import Trace
 from wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
-ASK = HeartbeatRequest(group_id="g", generation_id=1, member_id="m")
-RIGHT = {
+REQUEST = HeartbeatRequest(group_id="g", generation_id=1, member_id="m")
+VALID = {
     3: struct.pack(">iih", 1, 0, 25),  # correlation id, throttle time, UNKNOWN_MEMBER_ID
     4: struct.pack(">ibihb", 1, 0, 0, 25, 0),  # with the tagged fields of header and body
 }
 
 
 class Peer:
-    """Takes one connection; sends `answers` as soon as a request came, then closes if it is to."""
+    """A server that accepts one connection and sends prepared responses."""
 
     def __init__(self) -> None:
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -32,7 +32,7 @@ class Peer:
         self._threads: list[threading.Thread] = []
 
     def answer(self, *frames: bytes, close: bool = False) -> Connection:
-        """A connection on which these frames are answered to the first request."""
+        """Return a connection whose first request gets these frames in response."""
 
         def serve() -> None:
             sock, _ = self._listener.accept()
@@ -62,10 +62,10 @@ def peer() -> Iterator[Peer]:
     made.close()
 
 
-@pytest.mark.parametrize("version", RIGHT)
-def test_a_right_answer(peer: Peer, version: int) -> None:
-    with peer.answer(RIGHT[version]) as connection:
-        assert connection.ask(ASK, version) == HeartbeatResponse(error_code=25)
+@pytest.mark.parametrize("version", VALID)
+def test_valid_response_is_traced(peer: Peer, version: int) -> None:
+    with peer.answer(VALID[version]) as connection:
+        assert connection.ask(REQUEST, version) == HeartbeatResponse(error_code=25)
     shown = peer.trace.shown()[-1]
     assert "HeartbeatRequest v" in shown["request"]
     assert "error_code: 25 UNKNOWN_MEMBER_ID" in shown["response"]
@@ -73,44 +73,44 @@ def test_a_right_answer(peer: Peer, version: int) -> None:
     assert not shown["note"]
 
 
-WRONG: dict[str, tuple[int, Callable[[bytes], bytes]]] = {
+INVALID: dict[str, tuple[int, Callable[[bytes], bytes]]] = {
     "another correlation id": (3, lambda right: struct.pack(">i", 2) + right[4:]),
     "a byte too many": (3, lambda right: right + b"\0"),
     "a byte too few": (3, lambda right: right[:-1]),
     "the newer header": (3, lambda right: right[:4] + b"\0" + right[4:]),
     "the older header": (4, lambda right: right[:4] + right[5:]),
-    "the schema of the version before": (4, lambda right: RIGHT[3]),
+    "the schema of the version before": (4, lambda right: VALID[3]),
 }
 
 
-@pytest.mark.parametrize("what", WRONG)
-def test_a_wrong_answer(peer: Peer, what: str) -> None:
-    version, spoil = WRONG[what]
-    with peer.answer(spoil(RIGHT[version])) as connection, pytest.raises(WrongAnswer):
-        connection.ask(ASK, version)
-    assert "is answered wrongly" in peer.trace.shown()[-1]["note"]
+@pytest.mark.parametrize("what", INVALID)
+def test_invalid_response_is_rejected(peer: Peer, what: str) -> None:
+    version, corrupt = INVALID[what]
+    with peer.answer(corrupt(VALID[version])) as connection, pytest.raises(InvalidResponse):
+        connection.ask(REQUEST, version)
+    assert "invalid response to" in peer.trace.shown()[-1]["note"]
 
 
-def test_no_answer(peer: Peer) -> None:
-    with peer.answer() as connection, pytest.raises(NoAnswer):
-        connection.ask(ASK, 3, timeout_s=0.05)
-    assert peer.trace.shown()[-1]["note"] == "no answer in time"
+def test_missing_response_times_out(peer: Peer) -> None:
+    with peer.answer() as connection, pytest.raises(NoResponse):
+        connection.ask(REQUEST, 3, timeout_s=0.05)
+    assert peer.trace.shown()[-1]["note"] == "timed out waiting for a response"
 
 
-def test_an_end_in_place_of_an_answer(peer: Peer) -> None:
+def test_close_instead_of_response(peer: Peer) -> None:
     with peer.answer(close=True) as connection, pytest.raises(Closed):
-        connection.ask(ASK, 3)
+        connection.ask(REQUEST, 3)
 
 
-def test_an_answer_is_no_orderly_end(peer: Peer) -> None:
-    with peer.answer(RIGHT[3], close=True) as connection:
-        connection.send(ASK, 3, answered=False)
+def test_wait_closed_is_false_after_a_response(peer: Peer) -> None:
+    with peer.answer(VALID[3], close=True) as connection:
+        connection.send(REQUEST, 3, answered=False)
         assert not connection.wait_closed()
 
 
 def test_silence(peer: Peer) -> None:
-    with peer.answer(RIGHT[3]) as connection:
+    with peer.answer(VALID[3]) as connection:
         assert connection.silent(0.02)
-        connection.send(ASK, 3)
+        connection.send(REQUEST, 3)
         assert connection.receive().error_code == 25
         assert connection.silent(0.02)

@@ -1,4 +1,4 @@
-"""What people read of a run: the verdict, the problems in the order of whom they hit, and the request that shows each."""
+"""The report of a run: its summary, the problems in order of impact, and the request that shows each."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def results(*checks: Result) -> Results:
 
 
 def exchange(answer: Any, *, note: str = "") -> Exchange:
-    """A ListGroups v4 with this answer."""
+    """Return a ListGroups v4 exchange with this response."""
     request = ListGroupsRequest(states_filter=["Stable"])
     received = b"\0\0\0\7\0" + b"".join(map(bytes, ListGroupsResponse.build(4, answer)))
     return Exchange("peer", 0.0, frame(request, 4, 7, "c"), request, 4, received, answer, 0.1, note)
@@ -47,7 +47,7 @@ def shown(*exchanges: Exchange, about: int | None = None) -> list[dict[str, Any]
     return trace.shown(about)
 
 
-def test_three_lines_by_area() -> None:
+def test_summary_lists_areas() -> None:
     found = results(
         check("groups/a.py::test_x", "pass"),
         check("groups/a.py::test_x", version=1),
@@ -56,14 +56,13 @@ def test_three_lines_by_area() -> None:
         check("records/b.py::test_z", "other line", 1),
     )
     assert verdict(found, "kafka:9092") == [
-        "kafka:9092 answers 2 of 3 checks as Apache Kafka does; 1 fail, of 1 case.",
-        "Wrong: groups (1 of 2). Right: records.",
-        "Not asked: 1 check of what the broker does not announce, 1 check of what Apache Kafka does otherwise in the line"
-        " that this broker follows.",
+        "kafka:9092 matches Apache Kafka in 2 of 3 checks; 1 failed, in 1 case.",
+        "Failing areas: groups (1 of 2). Passing areas: records.",
+        "Skipped: 1 check for APIs or features that the broker does not advertise; 1 check for another Kafka version.",
     ]
 
 
-def test_what_hits_most_clients_comes_first_and_what_is_known_last() -> None:
+def test_problems_sort_by_impact_with_known_failures_last() -> None:
     found = results(
         check("groups/a.py::test_quotas", api="DescribeClientQuotas"),
         check("groups/a.py::test_known", "known failure", api="Metadata"),
@@ -81,12 +80,12 @@ def test_cases_that_fail_for_one_reason_are_one_problem() -> None:
         *(check(f"groups/a.py::test_{number}", exchanges=broken) for number in range(3)),
     )
     common, alone = problems(found)
-    assert (common.title, len(common.findings)) == ("ListGroups is answered with UNKNOWN_SERVER_ERROR.", 3)
+    assert (common.title, len(common.findings)) == ("ListGroups returns UNKNOWN_SERVER_ERROR.", 3)
     assert alone.title == "Produce: records"
 
 
-def test_an_error_that_no_case_wants_is_one_problem() -> None:
-    """And not one that a case has asked for, while something else was wrong."""
+def test_unexpected_error_code_is_one_problem() -> None:
+    """An error code that the case expected is not the symptom."""
     late = shown(exchange(ListGroupsResponse(error_code=14)))
     reason = "AssertionError: assert <ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: 14> == 0"
     others = "AssertionError: assert [] == ['orders']"
@@ -97,12 +96,12 @@ def test_an_error_that_no_case_wants_is_one_problem() -> None:
         )
     )
     assert [(problem.title, len(problem.findings)) for problem in found] == [
-        ("ListGroups is answered with COORDINATOR_LOAD_IN_PROGRESS.", 3),
+        ("ListGroups returns COORDINATOR_LOAD_IN_PROGRESS.", 3),
         ("ListGroups: classic groups", 1),
     ]
 
 
-def test_what_was_not_asked_has_its_reason() -> None:
+def test_summary_gives_most_common_skip_reason() -> None:
     absent = "no SSL listener is given (--listener)"
     found = results(
         check("security/a.py::test_x", "not observable", reason="authorizer.class.name is not set"),
@@ -112,34 +111,34 @@ def test_what_was_not_asked_has_its_reason() -> None:
         ),
     )
     assert (
-        f"1,201 checks that take another setting of the broker, or option of this command (most often: {absent})."
+        f"1,201 checks for lack of a broker setting or a command-line option (most often: {absent})."
         in (verdict(found, "x")[-1])
     )
 
 
-def test_a_broker_that_dies_is_one_problem() -> None:
-    """Whatever the cases saw of it; and its last words say more than they."""
+def test_broker_crash_is_one_problem() -> None:
+    """The broker's last log line replaces the failure messages of the cases."""
     ended = "it ended by signal 11: segmentation fault"
     found = results(
         *(check(f"groups/a.py::test_{number}", reason="refused", ended=ended) for number in range(2))
     )
     found.broker["started_by"] = "./broker --port {port}"
     (problem,) = problems(found)
-    assert (problem.title, problem.findings[0].found) == ("The broker dies or hangs.", ended)
+    assert (problem.title, problem.findings[0].found) == ("The broker crashes or hangs.", ended)
     assert "pykbroker conformance --start &#39;./broker --port {port}&#39; " in page(found)
 
 
 def test_checks_that_lack_their_topic_are_one_problem() -> None:
-    reason = f"AssertionError: {NO_TOPIC}: Metadata of one topic answers 0"
+    reason = f"AssertionError: {NO_TOPIC}: Metadata returned 0 topics instead of 1"
     (problem,) = problems(
         results(*(check(f"groups/a.py::test_{number}", reason=reason) for number in range(3)))
     )
-    assert problem.title == "A topic that the check needs cannot be made."
-    assert problem.findings[0].found.endswith("cannot be made: Metadata of one topic answers 0")
+    assert problem.title == "Cannot create the topic for the check."
+    assert problem.findings[0].found.endswith("for the check: Metadata returned 0 topics instead of 1")
 
 
-def test_the_command_asks_the_newest_version_again() -> None:
-    """As it is pasted into a shell."""
+def test_rerun_command_selects_highest_version() -> None:
+    """The command can be pasted into a shell."""
     (problem,) = problems(
         results(check("groups/a.py::test_x", version=10), check("groups/a.py::test_x", version=9))
     )
@@ -147,14 +146,14 @@ def test_the_command_asks_the_newest_version_again() -> None:
     assert words == ["pykbroker", "conformance", "kafka:9092", "groups/a.py::test_x[v10]"]
 
 
-def test_what_was_found_in_short() -> None:
+def test_failure_message_is_shortened() -> None:
     assert in_short("assert NONE (0) == ILLEGAL_GENERATION (22)") == "NONE (0) == ILLEGAL_GENERATION (22)"
     assert in_short("AssertionError: assert 0 == 7\n +  where 0 = f()") == "0 == 7"
     assert in_short("AssertionError: Fetch: <ErrorCode.NONE: 0>\nassert -1 == 0") == "Fetch: NONE (0)"
     assert in_short("conformance.connection.Closed: the broker closed it") == "the broker closed it"
 
 
-def test_the_whole_statement_that_failed(tmp_path: Path) -> None:
+def test_multiline_statement_is_joined(tmp_path: Path) -> None:
     (tmp_path / "a.py").write_text(
         "def f():\n    with g():\n        assert (\n            1\n            == 2\n        )\n"
     )
@@ -162,7 +161,7 @@ def test_the_whole_statement_that_failed(tmp_path: Path) -> None:
 
 
 def test_bytes_as_the_wire_tool_prints_them(capsys: Any) -> None:
-    """The page has the same text as the command that it names."""
+    """The page shows the same text as the command that it quotes."""
     found = shown(exchange(ListGroupsResponse(groups=[ListedGroup(group_id="<script>")])))
     text = page(results(check("groups/a.py::test_x", exchanges=found)))
     assert f"python -m wire decode {found[0]['sent']}" in text
@@ -179,13 +178,13 @@ def test_the_request_that_the_case_is_about_is_shown() -> None:
     assert [bool(each.get("sent")) for each in found] == [True, False]
 
 
-def test_long_answers_are_cut() -> None:
+def test_long_responses_are_truncated() -> None:
     groups = [ListedGroup(group_id="x" * 5000) for _ in range(100)]
     (found,) = shown(exchange(ListGroupsResponse(groups=groups)))
     assert len(found["response"]) < LINES * (COLUMNS + 10)
     assert len(found["received_hex"]) < WHOLE_BYTES
     assert found["received"] == ""
-    assert "Its answer" in page(results(check("groups/a.py::test_x", exchanges=[found])))
+    assert "<h3>Response</h3>" in page(results(check("groups/a.py::test_x", exchanges=[found])))
 
 
 def test_many_problems_do_not_make_a_huge_page() -> None:
@@ -195,6 +194,5 @@ def test_many_problems_do_not_make_a_huge_page() -> None:
     assert len(in_terminal(many, "kafka:9092", 10).splitlines()) < 80
 
 
-def test_each_request_is_sent_by_somebody() -> None:
-    """A report says why a failure matters."""
+def test_every_api_has_an_impact_description() -> None:
     assert {api_name(request) for request in all_requests()} == PLACES.keys()

@@ -1,4 +1,4 @@
-"""What somebody is told whose command starts no broker (`--start`)."""
+"""Error messages for a `--start` command that does not start a usable broker."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pykbroker.machine.programs import quoted
 from pykbroker_conformance.harness.given_process import GivenProcess, check_starts
 from pykbroker_conformance.harness.process import StartFailed
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 
-YOUNG = """
+MINIMAL_BROKER = """
 import socket, sys
 listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
 while True:
@@ -25,58 +25,61 @@ while True:
 
 
 def python(program: str, *arguments: object) -> str:
-    """A command line."""
+    """Return the command line that runs this program."""
     return " ".join([*map(quoted, (sys.executable, "-c", program, *map(str, arguments))), "{port}"])
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    ("command", "message"),
     [
-        ("broker --port 9092", "write {port} where the command names the port"),
+        ("broker --port 9092", "the command must contain {port}"),
         ("./nothing {port}", "[WinError 2]" if sys.platform == "win32" else "No such file or directory"),
-        (python("import sys; print('no such setting'); sys.exit(3)"), " ended with 3:\nno such setting"),
+        (
+            python("import sys; print('no such setting'); sys.exit(3)"),
+            " exited with code 3:\nno such setting",
+        ),
     ],
 )
-def test_a_command_that_starts_no_broker(command: str, said: str) -> None:
-    assert said in (check_starts(command, str) or "")
+def test_a_command_that_starts_no_broker(command: str, message: str) -> None:
+    assert message in (check_starts(command, str) or "")
 
 
-def test_what_is_wrong_with_the_first_answer_is_told() -> None:
-    """Whoever begins to write a broker waits for that, and for nothing else."""
-    wrong = GivenProcess(python(YOUNG.replace("0, 7", "0, 8")))
+def test_start_failure_explains_invalid_response() -> None:
+    """The author of a new broker needs to see why its response was rejected."""
+    wrong = GivenProcess(python(MINIMAL_BROKER.replace("0, 7", "0, 8")))
     try:
         wrong.launch()
         while not wrong.answers() and not isinstance(wrong.no_answer, ValueError):
             assert wrong.running
         wrong.start_timeout_s = 0.0
-        with pytest.raises(StartFailed, match="correlation id 8 for 7"):
+        with pytest.raises(StartFailed, match=r"correlation ID 8 \(expected 7\)"):
             wrong.wait_ready()
     finally:
         wrong.close()
 
 
-LEAVES_ONE_BEHIND = """
+ORPHANING_SCRIPT = """
 import subprocess, sys
 lasting = "import socket, sys; s = socket.create_connection(('127.0.0.1', int(sys.argv[1]))); print(flush=True); s.recv(1)"
 subprocess.Popen([sys.executable, "-c", lasting, sys.argv[1]], stdout=subprocess.PIPE).stdout.readline()
 """
 
 
-def test_a_script_that_does_not_wait_for_its_broker_leaves_nothing_behind() -> None:
+def test_orphaned_broker_is_killed() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        told = check_starts(python(LEAVES_ONE_BEHIND, server.getsockname()[1]), str)
-        assert "start the broker by `exec`" in (told or "")
-        server.settimeout(PATIENCE_S)
+        error = check_starts(python(ORPHANING_SCRIPT, server.getsockname()[1]), str)
+        assert "start the broker with `exec`" in (error or "")
+        server.settimeout(TIMEOUT_S)
         with server.accept()[0] as left:
-            left.settimeout(PATIENCE_S)
+            left.settimeout(TIMEOUT_S)
             with suppress(ConnectionResetError):
                 assert left.recv(1) == b""
 
 
-def test_a_broker_that_is_too_young_to_be_asked() -> None:
-    """It answers ApiVersions, and nothing else: each of ten thousand checks would fail for the same reason."""
+def test_broker_without_metadata_is_rejected() -> None:
+    """A broker that supports only ApiVersions would fail every check for the same reason."""
 
     def describe(_: str) -> None:
         raise AssertionError("the broker closed the connection")
 
-    assert "but ApiVersions or Metadata fails" in (check_starts(python(YOUNG), describe) or "")
+    assert "but ApiVersions or Metadata fails" in (check_starts(python(MINIMAL_BROKER), describe) or "")

@@ -1,4 +1,4 @@
-"""A run that must end: what did not begin in time is "not asked"."""
+"""The time limits `--minutes` and `--check-timeout`."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pykbroker_conformance.frame import haste
 from pykbroker_conformance.frame.cases import NotAsked
 
 
-def test_nothing_begins_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_check_starts_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 100.0
     monkeypatch.setattr(time, "monotonic", lambda: now_s)
     deadline = haste.Deadline(60)
-    now_s = 500.0  # collecting takes its time
+    now_s = 500.0  # Collection time does not count.
     deadline.pytest_runtest_setup()
     now_s = 559.0
     deadline.pytest_runtest_setup()
@@ -26,11 +26,11 @@ def test_nothing_begins_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> N
         deadline.pytest_runtest_setup()
 
 
-def test_a_check_that_takes_too_long_fails_where_there_is_no_alarm() -> None:
+def test_check_times_out_without_sigalrm() -> None:
     before, interruptions = signal.getsignal(signal.SIGTERM), haste.Interruptions()
     interruptions.pytest_timeout_set_timer(SimpleNamespace(timeout=0.01))
     try:
-        with pytest.raises(pytest.fail.Exception, match="it took more than"):
+        with pytest.raises(pytest.fail.Exception, match="timed out after"):
             all(time.sleep(0.001) is None for _ in count())
     finally:
         interruptions.pytest_timeout_cancel_timer()

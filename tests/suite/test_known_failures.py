@@ -1,4 +1,4 @@
-"""The list of known failures says the same, however it was saved."""
+"""The known failures file can have any common encoding."""
 
 from __future__ import annotations
 

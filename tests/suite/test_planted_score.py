@@ -1,4 +1,4 @@
-"""Scoring planted bugs: what counts as found, and that no case counts for more than two."""
+"""Mutant scoring: what counts as detected, and the limit of two mutants per case."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CASES = ("c.py::test_a", "c.py::test_b", "c.py::test_c")
 
 
 class Suite:
-    """A suite of three cases, as far as the scorer sees one. failing: cases that fail; once: those that fail only once."""
+    """A fake suite of three cases. Those in `failing` fail, and those in `once` fail only once."""
 
     def __init__(
         self, failing: Iterable[str], once: Iterable[str] = (), takes_too_long: bool = False
@@ -47,32 +47,32 @@ def scorer(tmp_path: Path, suite: Suite, without: frozenset[str] = frozenset()) 
     return Scorer(tmp_path, ("suite",), without, 10.0, suite)
 
 
-def test_the_first_case_that_fails_finds_a_bug(tmp_path: Path) -> None:
+def test_first_failing_case_detects_the_mutant(tmp_path: Path) -> None:
     result = scorer(tmp_path, Suite({"c.py::test_b"})).score(BUGS[0])
     assert (result.found_by, result.asked, result.plain) == ("c.py::test_b[v3]", 2, False)
 
 
-def test_a_case_finds_two_bugs_and_no_third(tmp_path: Path) -> None:
+def test_case_detects_at_most_two_mutants(tmp_path: Path) -> None:
     scoring = scorer(tmp_path, Suite({"c.py::test_a", "c.py::test_c"}))
     found = [scoring.score(bug).found_by for bug in BUGS[:5]]
     assert found == ["c.py::test_a[v3]"] * 2 + ["c.py::test_c[v3]"] * 2 + [None]
 
 
-def test_what_fails_by_chance_finds_nothing(tmp_path: Path) -> None:
+def test_flaky_case_does_not_count(tmp_path: Path) -> None:
     result = scorer(tmp_path, Suite({"c.py::test_c"}, once={"c.py::test_a"})).score(BUGS[0])
     assert result.found_by == "c.py::test_c[v3]"
 
 
-def test_what_fails_without_a_bug_finds_nothing(tmp_path: Path) -> None:
+def test_baseline_failure_does_not_count(tmp_path: Path) -> None:
     result = scorer(tmp_path, Suite({"c.py::test_a"}), frozenset({"c.py::test_a"})).score(BUGS[0])
     assert (result.found_by, result.asked, result.complete) == (None, 2, True)
 
 
-def test_a_run_that_was_cut_short_says_so(tmp_path: Path) -> None:
+def test_timed_out_run_is_incomplete(tmp_path: Path) -> None:
     assert not scorer(tmp_path, Suite((), takes_too_long=True)).score(BUGS[0]).complete
 
 
-def test_the_first_result_stays_beside_the_last(tmp_path: Path) -> None:
+def test_first_and_last_results_are_kept(tmp_path: Path) -> None:
     file, (one, other) = tmp_path / "score.json", BUGS[:2]
     scores = score.read(file)
     score.note(scores, one, Result(None, 9, 1.0), {"date": "2001-01-01"})
@@ -86,7 +86,7 @@ def test_the_first_result_stays_beside_the_last(tmp_path: Path) -> None:
     assert "| **not found** | c.py::test_a |" in table
 
 
-def test_a_bug_that_is_gone_leaves_the_file(tmp_path: Path) -> None:
+def test_removed_mutant_is_dropped_from_the_score(tmp_path: Path) -> None:
     file = tmp_path / "score.json"
     scores: dict[str, dict[str, Any]] = {"gone": {}}
     score.note(scores, BUGS[0], Result("c.py::test_a", 1, 1.0), {})
@@ -95,5 +95,5 @@ def test_a_bug_that_is_gone_leaves_the_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("node_id", ["a.py::test_x", "a.py::test_x[v3]", "a.py::test_x[v3-[odd]]"])
-def test_a_case_is_all_checks_of_a_function(node_id: str) -> None:
+def test_case_name_strips_parameters(node_id: str) -> None:
     assert case_name(node_id) == "a.py::test_x"

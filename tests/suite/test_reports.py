@@ -1,4 +1,4 @@
-"""A planned run of the conformance suite's frame: terminal, JSON, JUnit and HTML have the numbers that were planned."""
+"""The terminal, JSON, JUnit and HTML reports of a run with known outcomes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-# one worker runs them all, so that each planned run is made once
+# One worker runs all these tests, so that each run happens once.
 pytestmark = pytest.mark.xdist_group("planned run")
 
 COMPAT = Path(__file__).parents[2] / "compat-tests"
@@ -107,12 +107,12 @@ PLANNED = {
     "not asked": 0,
     "client cannot": 0,
 }
-SUMMARY = "14 checks: 5 pass, 3 fail, 1 known failure, 3 not served, 1 not observable, 1 other line"
+SUMMARY = "14 checks: 5 pass, 3 fail, 1 known failure, 3 unsupported, 1 not observable, 1 other Kafka version"
 
 
 @pytest.fixture(scope="module", params=["one process", "two workers"])
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
-    """(folder, terminal output) of the planned run."""
+    """Run the prepared cases, and return the directory and the terminal output."""
     folder = tmp_path_factory.mktemp("planned")
     cases = folder / "cases" / "behaviour"
     cases.mkdir(parents=True)
@@ -126,7 +126,7 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
         "-p",
         "no:cacheprovider",
         "-p",
-        "no:hypothesispytest",  # it takes longer to load than the run takes
+        "no:hypothesispytest",  # Loading it takes longer than the run.
         "--report-json=r.json",
         "--report-html=r.html",
     ]
@@ -137,10 +137,10 @@ def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
     return folder, done.stdout
 
 
-def test_the_terminal_counts(run: tuple[Path, str]) -> None:
+def test_terminal_summary_counts(run: tuple[Path, str]) -> None:
     assert SUMMARY in run[1]
     assert re.search(
-        r"^Metadata +1 pass, 1 fail, 1 known failure, 1 not served, 1 not observable, 1 other line$",
+        r"^Metadata +1 pass, 1 fail, 1 known failure, 1 unsupported, 1 not observable, 1 other Kafka version$",
         run[1],
         re.M,
     )
@@ -150,7 +150,7 @@ def read_json(run: tuple[Path, str]) -> Any:
     return json.loads((run[0] / "r.json").read_text())
 
 
-def test_the_json_counts(run: tuple[Path, str]) -> None:
+def test_json_counts_use_stable_verdict_names(run: tuple[Path, str]) -> None:
     data = read_json(run)
     assert data["counts"] == PLANNED
     assert len(data["checks"]) == sum(PLANNED.values())
@@ -158,14 +158,14 @@ def test_the_json_counts(run: tuple[Path, str]) -> None:
     assert data["broker"]["line"] == "4.x"
 
 
-def test_a_failure_says_what_was_expected_and_why(run: tuple[Path, str]) -> None:
+def test_json_failure_has_expectation_and_source(run: tuple[Path, str]) -> None:
     (failed,) = (check for check in read_json(run)["checks"] if check["id"].endswith("test_two_fail[v5]"))
     assert (failed["api"], failed["key"], failed["version"], failed["feature"]) == ("Fetch", 1, 5, "fetch")
     assert (failed["kind"], failed["expected"], failed["why"]) == ("behaviour", "It answers NONE.", "KIP-2")
     assert "UNKNOWN_MEMBER_ID (25) == NONE (0)" in failed["reason"]
 
 
-def test_the_versions_that_were_asked(run: tuple[Path, str]) -> None:
+def test_json_has_resolved_versions(run: tuple[Path, str]) -> None:
     asked = {
         (check["id"].rpartition("::")[2], check["version"])
         for check in read_json(run)["checks"]
@@ -176,11 +176,11 @@ def test_the_versions_that_were_asked(run: tuple[Path, str]) -> None:
     assert ("test_three_pass_and_one_is_not_served[v7]", 7) in asked
 
 
-def test_the_page_counts(run: tuple[Path, str]) -> None:
+def test_html_counts(run: tuple[Path, str]) -> None:
     page = (run[0] / "r.html").read_text()
     assert SUMMARY in page
-    assert 'title="4 pass, 2 fail, 1 not served">2/6<' in page  # Fetch, all versions
-    assert page.count('<details class="failure"') == 2  # a case that fails in two versions is one problem
+    assert 'title="4 pass, 2 fail, 1 unsupported">2/6<' in page  # Fetch, all versions
+    assert page.count('<details class="failure"') == 2  # A case that fails in two versions is one problem.
     assert "pykbroker conformance 127.0.0.1:1 &#39;test_planned.py::test_two_fail[v6]&#39;" in page
     assert "<code>25 == ErrorCode.NONE</code>" in page
     assert "UNKNOWN_MEMBER_ID (25) == NONE (0)" in page
@@ -191,5 +191,5 @@ def test_junit_counts(run: tuple[Path, str]) -> None:
     suite = xml.etree.ElementTree.parse(run[0] / "r.xml").getroot().find("testsuite")
     assert suite is not None
     assert int(suite.attrib["failures"]) == 2
-    assert int(suite.attrib["errors"]) == 1  # the tear-down
-    assert int(suite.attrib["skipped"]) == 6  # what was not asked, and what is known
+    assert int(suite.attrib["errors"]) == 1  # The teardown.
+    assert int(suite.attrib["skipped"]) == 6  # The skipped checks and the known failure.

@@ -1,4 +1,4 @@
-// kfake as a process: one broker on a port of loopback, until SIGTERM.
+// Runs one kfake broker on a loopback port until SIGTERM.
 //
 //	kfake 19092
 package main

@@ -1,6 +1,6 @@
-"""One driver per client library: the same few verbs, so that a scenario is written once for all of them.
+"""One driver per client library, all with the same interface, so that each scenario is written once.
 
-`python`: libraries of pip, in this process. The others are programs of their own, built at need (program.py).
+Python libraries run in this process, and the others as separate programs (program.py).
 """
 
 from __future__ import annotations
@@ -14,23 +14,17 @@ PROGRAMS = ("java", "franz-go", "sarama", "kafka-go", "kafkajs", "platformatic",
 
 
 def chosen(words: str) -> Sequence[str]:
-    """The libraries meant by `--clients`: python, all, or names with commas between them.
-
-    Raises: ValueError for a name that is none.
-    """
+    """Return the libraries that a `--clients` value selects, or raise ValueError."""
     groups = {"python": NAMES, "all": (*NAMES, *PROGRAMS)}
     names = [name for word in words.split(",") for name in groups.get(word, (word,))]
     if unknown := set(names) - set(groups["all"]):
         known = ", ".join((*groups, *groups["all"]))
-        raise ValueError(f"no such client: {', '.join(sorted(unknown))}; there are {known}")
+        raise ValueError(f"unknown client {', '.join(sorted(unknown))}; choose from {known}")
     return list(dict.fromkeys(names))
 
 
 def make(name: str, bootstrap: str) -> Driver:
-    """The driver of one library, pointed at a broker.
-
-    Raises: Cannot when the library is not installed, or its program cannot be built.
-    """
+    """Return a library's driver. The test is skipped if the library cannot be imported or built."""
     if name in PROGRAMS:
         from pykbroker_conformance.clients.drivers.program import ProgramDriver
 
@@ -42,10 +36,6 @@ def make(name: str, bootstrap: str) -> Driver:
 
 
 def driver_class(name: str) -> type[Driver]:
-    """The driver of one library of pip, imported at need.
-
-    Raises: ImportError when the library is not installed.
-    """
     if name == "kafka-python":
         from pykbroker_conformance.clients.drivers.kafka_python import KafkaPythonDriver
 

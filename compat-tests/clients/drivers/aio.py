@@ -1,4 +1,4 @@
-"""aiokafka: one event loop in a thread for the driver's calls, one asyncio.run for each group member."""
+"""The aiokafka driver. Its calls share one event loop thread, and each group member has its own loop."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _errors() -> Iterator[None]:
         yield
     except BrokerResponseError as error:
         raise BrokerError(error.errno, str(error)) from error
-    except ProducerFenced as error:  # without a code of its own
+    except ProducerFenced as error:  # It has no error code.
         raise BrokerError(INVALID_PRODUCER_EPOCH, str(error)) from error
 
 
@@ -62,7 +62,7 @@ def _received(batches: dict[TopicPartition, list[Any]]) -> list[Received]:
 
 
 class LoopThread:
-    """An event loop that runs in a thread, for callers that are not async."""
+    """An event loop in a thread, for synchronous callers."""
 
     def __init__(self) -> None:
         ready = threading.Event()
@@ -128,8 +128,8 @@ class _Producer(base.Producer):
         self._loop.run(self._producer.begin_transaction())
 
     def send_offsets(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        places = {TopicPartition(topic, p): o for p, o in offsets.items()}
-        self._loop.run(self._producer.send_offsets_to_transaction(places, group))
+        positions = {TopicPartition(topic, p): o for p, o in offsets.items()}
+        self._loop.run(self._producer.send_offsets_to_transaction(positions, group))
 
     def commit(self) -> None:
         self._loop.run(self._producer.commit_transaction())
@@ -141,8 +141,8 @@ class _Producer(base.Producer):
         self._loop.run(self._producer.stop())
 
 
-class _Orderly(ConsumerRebalanceListener):
-    """A rebalance begins only between a member's commits, as aiokafka asks of its users."""
+class _RebalanceListener(ConsumerRebalanceListener):
+    """A listener that delays a rebalance until the member's commit has finished, as aiokafka requires."""
 
     def __init__(self, member: Member, busy: asyncio.Lock) -> None:
         self._member, self._busy = member, busy
@@ -159,9 +159,9 @@ class AiokafkaDriver(base.Driver):
     name = "aiokafka"
     assignors = frozenset(ASSIGNORS)
     cannot = {
-        "delete_group": "aiokafka's admin client has no call to delete a group",
-        "look without creating": "aiokafka's Metadata request always allows the broker to create the topic",
-        "null key and value": "aiokafka refuses a record with neither key nor value",
+        "delete_group": "aiokafka cannot delete groups",
+        "look without creating": "aiokafka always allows topic auto-creation",
+        "null key and value": "aiokafka rejects a record with neither key nor value",
     }
 
     def __init__(self, bootstrap: str) -> None:
@@ -235,32 +235,32 @@ class AiokafkaDriver(base.Driver):
     async def _read(
         self, topic: str, starts: dict[int, int], count: int, timeout_s: float, options: dict[str, Any]
     ) -> list[Received]:
-        got: list[Received] = []
+        records: list[Received] = []
         async with self._consumer(**options) as consumer:
             consumer.assign([TopicPartition(topic, p) for p in starts])
             for partition, offset in starts.items():
                 consumer.seek(TopicPartition(topic, partition), offset)
             late = base.deadline_in(timeout_s)
-            while len(got) < count and not late():
-                got += _received(await consumer.getmany(timeout_ms=200))
-        return got
+            while len(records) < count and not late():
+                records += _received(await consumer.getmany(timeout_ms=200))
+        return records
 
     def offsets_for_times(self, topic: str, times_ms: dict[int, int]) -> dict[int, int | None]:
         async def work() -> dict[int, int | None]:
             async with self._consumer() as consumer:
-                asked = {TopicPartition(topic, p): t for p, t in times_ms.items()}
-                found = await consumer.offsets_for_times(asked)
+                requested = {TopicPartition(topic, p): t for p, t in times_ms.items()}
+                found = await consumer.offsets_for_times(requested)
             return {tp.partition: where.offset if where else None for tp, where in found.items()}
 
         return self._loop.run(work())
 
     def watermarks(self, topic: str, partition: int) -> tuple[int, int]:
         async def work() -> tuple[int, int]:
-            asked = TopicPartition(topic, partition)
+            requested = TopicPartition(topic, partition)
             async with self._consumer() as consumer:
-                low = await consumer.beginning_offsets([asked])
-                high = await consumer.end_offsets([asked])
-            return low[asked], high[asked]
+                low = await consumer.beginning_offsets([requested])
+                high = await consumer.end_offsets([requested])
+            return low[requested], high[requested]
 
         return self._loop.run(work())
 
@@ -278,13 +278,13 @@ class AiokafkaDriver(base.Driver):
         }
         busy = asyncio.Lock()
         async with self._consumer(member.group, **options) as consumer:
-            consumer.subscribe([member.topic], listener=_Orderly(member, busy))
+            consumer.subscribe([member.topic], listener=_RebalanceListener(member, busy))
             while not member.leaving.is_set():
-                if not consumer.assignment():  # getmany would wait for one
+                if not consumer.assignment():  # getmany would block.
                     member.holds(())
                     await asyncio.sleep(0.02)
                     continue
-                # Outside the lock: once a rebalance has begun, getmany waits for its end, and that for the callback.
+                # Poll outside the lock: getmany waits for a rebalance to end, which waits for the listener.
                 member.polled(_received(await consumer.getmany(timeout_ms=50)))
                 async with busy:
                     if member.owes_a_commit:
@@ -317,8 +317,7 @@ class AiokafkaDriver(base.Driver):
         finally:
             await client.close()
 
-    def _ask_admin(self, verb: str, *arguments: Any, **named: Any) -> Any:
-        """One call of the admin client by its name."""
+    def _call_admin(self, verb: str, *arguments: Any, **named: Any) -> Any:
 
         async def work() -> Any:
             async with self._admin() as client:
@@ -327,28 +326,28 @@ class AiokafkaDriver(base.Driver):
         return self._loop.run(work())
 
     def create_topic(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
-        answer = self._ask_admin("create_topics", [NewTopic(topic, partitions, 1, topic_configs=configs)])
-        for name, code, *message in answer.topic_errors:
+        response = self._call_admin("create_topics", [NewTopic(topic, partitions, 1, topic_configs=configs)])
+        for name, code, *message in response.topic_errors:
             _check(code, (name, *message))
 
     def delete_topic(self, topic: str) -> None:
-        for name, code in self._ask_admin("delete_topics", [topic]).topic_error_codes:
+        for name, code in self._call_admin("delete_topics", [topic]).topic_error_codes:
             _check(code, name)
 
     def topics(self) -> set[str]:
-        return set(self._ask_admin("list_topics"))
+        return set(self._call_admin("list_topics"))
 
     def partition_count(self, topic: str) -> int:
-        (found,) = self._ask_admin("describe_topics", [topic])
+        (found,) = self._call_admin("describe_topics", [topic])
         _check(found["error_code"], topic)
         return len(found["partitions"])
 
     def create_partitions(self, topic: str, total: int) -> None:
-        self._ask_admin("create_partitions", {topic: NewPartitions(total)})
+        self._call_admin("create_partitions", {topic: NewPartitions(total)})
 
     def _configs(self, kind: ConfigResourceType, name: str) -> dict[str, str | None]:
-        (answer,) = self._ask_admin("describe_configs", [ConfigResource(kind, name)])
-        ((code, message, _, _, entries),) = answer.resources
+        (response,) = self._call_admin("describe_configs", [ConfigResource(kind, name)])
+        ((code, message, _, _, entries),) = response.resources
         _check(code, message)
         return {entry[0]: entry[1] for entry in entries}
 
@@ -360,20 +359,20 @@ class AiokafkaDriver(base.Driver):
 
     def alter_topic_config(self, topic: str, name: str, value: str) -> None:
         resource = ConfigResource(ConfigResourceType.TOPIC, topic, {name: value})
-        for answer in self._ask_admin("alter_configs", [resource]):
-            for code, message, *_ in answer.resources:
+        for response in self._call_admin("alter_configs", [resource]):
+            for code, message, *_ in response.resources:
                 _check(code, message)
 
     def delete_records(self, topic: str, before: dict[int, int]) -> dict[int, int]:
-        asked = {TopicPartition(topic, p): RecordsToDelete(o) for p, o in before.items()}
-        return {tp.partition: low for tp, low in self._ask_admin("delete_records", asked).items()}
+        requested = {TopicPartition(topic, p): RecordsToDelete(o) for p, o in before.items()}
+        return {tp.partition: low for tp, low in self._call_admin("delete_records", requested).items()}
 
     def groups(self) -> set[str]:
-        return {group[0] for group in self._ask_admin("list_consumer_groups")}
+        return {group[0] for group in self._call_admin("list_consumer_groups")}
 
     def describe_group(self, group: str) -> tuple[str, int]:
-        (answer,) = self._ask_admin("describe_consumer_groups", [group])
-        code, _, state, _, _, members, *_ = answer.groups[0]
+        (response,) = self._call_admin("describe_consumer_groups", [group])
+        code, _, state, _, _, members, *_ = response.groups[0]
         _check(code, group)
         return state, len(members)
 
@@ -381,12 +380,12 @@ class AiokafkaDriver(base.Driver):
         raise base.Cannot(self.cannot["delete_group"])
 
     def broker_ids(self) -> set[int]:
-        return {broker["node_id"] for broker in self._ask_admin("describe_cluster")["brokers"]}
+        return {broker["node_id"] for broker in self._call_admin("describe_cluster")["brokers"]}
 
 
 async def _try_commit(consumer: AIOKafkaConsumer, member: Member) -> None:
-    """Commit the positions; while the group rebalances the records stay owed and the next poll settles it."""
-    settled_by_polling = (
+    """Commit the positions. During a rebalance the records stay pending, and the next poll resolves them."""
+    retriable = (
         CommitFailedError,
         IllegalGenerationError,
         RebalanceInProgressError,
@@ -394,6 +393,6 @@ async def _try_commit(consumer: AIOKafkaConsumer, member: Member) -> None:
     )
     try:
         await consumer.commit()
-    except settled_by_polling:
+    except retriable:
         return
     member.committed()

@@ -1,8 +1,7 @@
-"""The verbs that scenarios use, and what goes in and comes out.
+"""The interface between scenarios and client libraries.
 
-A driver turns each verb into calls of one client library and that library's exceptions into
-`BrokerError` with Kafka's code. What a library cannot do stands in `Driver.cannot` with the reason; the
-scenario is then skipped (`Cannot`), by itself or where the scenario looks there.
+A driver maps each method to calls of its library, and the library's exceptions to `BrokerError`. `Driver.cannot` lists
+the features that the library lacks, with reasons; scenarios that need them are skipped.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ Headers = tuple[tuple[str, bytes | None], ...]
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What a producer sends. A partition of None leaves the choice to the client; no timestamp means now."""
+    """A record to produce. None leaves the partition or the timestamp to the client."""
 
     value: bytes | None
     key: bytes | None = None
@@ -34,7 +33,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """What a consumer got."""
+    """A consumed record."""
 
     partition: int
     offset: int
@@ -45,13 +44,13 @@ class Received:
 
 
 def deadline_in(timeout_s: float) -> Callable[[], bool]:
-    """A question that is answered with True once the time is up."""
+    """Return a function that returns True once the timeout has passed."""
     end = time.monotonic() + timeout_s
     return lambda: time.monotonic() > end
 
 
 class BrokerError(Exception):
-    """The broker refused, with Kafka's error code."""
+    """An error from the broker, with Kafka's error code."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(f"error {code}: {text}")
@@ -59,14 +58,14 @@ class BrokerError(Exception):
 
 
 class Cannot(ClientCannot):
-    """The library has no such thing, or the program for it cannot be had; the text says why. The scenario is skipped."""
+    """The library lacks a feature or is unavailable, which skips the scenario."""
 
 
 class Producer(ABC):
-    """An open producer. `send` only hands over; `flush` waits and reports.
+    """An open producer. `send` only queues a message.
 
-    One with a transactional id has done InitProducerId when it is open; then each `begin` is followed by `commit` or
-    `abort`, which wait for what was sent.
+    A transactional producer has already sent InitProducerId. `commit` and `abort` wait for queued messages, and
+    transaction errors are raised by `commit` at the latest.
     """
 
     @abstractmethod
@@ -74,14 +73,11 @@ class Producer(ABC):
 
     @abstractmethod
     def flush(self, timeout_s: float = 20.0) -> list[tuple[int, int]]:
-        """(partition, offset) of every message sent since the last flush, in order of sending.
-
-        Raises: BrokerError or the client's own error if one of them was not acknowledged.
-        """
+        """Return (partition, offset) of each message sent since the last flush, or raise if one was not acknowledged."""
 
     @abstractmethod
     def begin(self) -> None:
-        """Begin a transaction. Raises, as the three below: BrokerError, at the latest in `commit`."""
+        """Begin a transaction."""
 
     @abstractmethod
     def send_offsets(self, group: str, topic: str, offsets: dict[int, int]) -> None:
@@ -104,7 +100,7 @@ class Producer(ABC):
 
 
 class Driver(ABC):
-    """One client library, pointed at one broker."""
+    """A client library, connected to one broker."""
 
     name = ""
     codecs: frozenset[str] = frozenset({"none", "gzip", "snappy", "lz4", "zstd"})
@@ -115,18 +111,18 @@ class Driver(ABC):
         self.bootstrap = bootstrap
 
     def close(self) -> None:  # noqa: B027 - most drivers keep nothing
-        """Release what the driver keeps between calls."""
+        """Release the resources that the driver keeps between calls."""
 
-    def needs(self, *what: str) -> None:
-        """Go on only if the library has it: words of `cannot`, or `codec NAME`, `assignor NAME`. Raises: Cannot."""
-        for words in what:
-            kind, _, name = words.partition(" ")
-            if words in self.cannot:
-                raise Cannot(self.cannot[words])
+    def needs(self, *features: str) -> None:
+        """Skip the scenario unless the library has these features: keys of `cannot`, `codec NAME` or `assignor NAME`."""
+        for feature in features:
+            kind, _, name = feature.partition(" ")
+            if feature in self.cannot:
+                raise Cannot(self.cannot[feature])
             if (kind == "codec" and name not in self.codecs) or (
                 kind == "assignor" and name not in self.assignors
             ):
-                raise Cannot(f"{self.name} has no {words}")
+                raise Cannot(f"{self.name} has no {name} {kind}")
 
     # Producing and reading
 
@@ -140,7 +136,7 @@ class Driver(ABC):
         transactional_id: str | None = None,
         max_bytes: int | None = None,
     ) -> Producer:
-        """An open producer; acks is "0", "1" or "all". max_bytes: how big a message the client lets through."""
+        """Open a producer. `acks` is "0", "1" or "all", and `max_bytes` is the client's message size limit."""
 
     def produce(
         self,
@@ -152,7 +148,7 @@ class Driver(ABC):
         idempotent: bool = False,
         max_bytes: int | None = None,
     ) -> list[tuple[int, int]]:
-        """Send all and wait: (partition, offset) each, the offset meaningless where acks is "0"."""
+        """Send the messages and return (partition, offset) of each. With acks=0, the offsets are meaningless."""
         with self.producer(acks=acks, codec=codec, idempotent=idempotent, max_bytes=max_bytes) as producer:
             for message in messages:
                 producer.send(topic, message)
@@ -169,25 +165,24 @@ class Driver(ABC):
         partition_bytes: int | None = None,
         committed_only: bool = False,
     ) -> list[Received]:
-        """Assign the partitions at these offsets and read until `count` records came, or time is up.
+        """Read from these partitions and offsets until `count` records have arrived or the timeout has passed.
 
-        partition_bytes limits a fetch of one partition, and one and a half times that a whole fetch;
-        committed_only is isolation.level=read_committed.
+        `partition_bytes` limits a fetch per partition, and 1.5 times that limits the whole fetch.
         """
 
     @abstractmethod
     def offsets_for_times(self, topic: str, times_ms: dict[int, int]) -> dict[int, int | None]:
-        """The first offset at or after a time, by partition; None (or the end, by client) if there is none."""
+        """Return each partition's first offset at or after a time. If there is none, clients return None or the end."""
 
     @abstractmethod
     def watermarks(self, topic: str, partition: int) -> tuple[int, int]:
-        """The earliest and the next offset."""
+        """Return the log start offset and the end offset."""
 
     # Groups
 
     @abstractmethod
     def run_member(self, member: Member) -> None:
-        """Be a group member until it is told to leave: read, commit, report. Runs in the member's thread."""
+        """Poll and commit in the member's thread until `member.leaving` is set."""
 
     @abstractmethod
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None: ...
@@ -210,7 +205,7 @@ class Driver(ABC):
 
     @abstractmethod
     def partition_count(self, topic: str) -> int:
-        """Raises: BrokerError 3 for a topic that is not there."""
+        """Return the partition count, or raise BrokerError with UNKNOWN_TOPIC_OR_PARTITION."""
 
     @abstractmethod
     def create_partitions(self, topic: str, total: int) -> None: ...
@@ -226,18 +221,18 @@ class Driver(ABC):
 
     @abstractmethod
     def delete_records(self, topic: str, before: dict[int, int]) -> dict[int, int]:
-        """The new low watermark by partition."""
+        """Delete records, and return each partition's new low watermark."""
 
     @abstractmethod
     def groups(self) -> set[str]: ...
 
     @abstractmethod
     def describe_group(self, group: str) -> tuple[str, int]:
-        """State in Kafka's words (Stable, Empty, Dead ...) and the number of members."""
+        """Return the group's state, such as "Stable", and its number of members."""
 
     @abstractmethod
     def delete_group(self, group: str) -> None: ...
 
     @abstractmethod
     def broker_ids(self) -> set[int]:
-        """The brokers of the cluster as the client sees it."""
+        """Return the broker IDs that the client sees."""

@@ -1,7 +1,6 @@
-"""Programs of other languages (programs/), built with what the machine has, once per state of their sources.
+"""Builds of the non-Python client programs in programs/.
 
-Versions are pinned in pom.xml, go.mod, package.json and Cargo.lock. What is built goes to `.cache/` (not in git), with
-the digest of its sources beside it, so that an edited program is built anew. Builds take one core: tests need the others.
+Each build is cached with a digest of its sources, and uses one CPU core to leave the others to the tests.
 """
 
 from __future__ import annotations
@@ -74,10 +73,7 @@ def _digest(language: str) -> str:
 
 @functools.cache
 def command(language: str, program: str) -> tuple[str, ...]:
-    """How to start that program, built if it is not there in its present state.
-
-    Raises: Unavailable.
-    """
+    """Return the command that starts a program, building it if its sources changed, or raise Unavailable."""
     target = CACHE / language
     stamp = CACHE / f"{language}-{program}.built"
     with alone(target):

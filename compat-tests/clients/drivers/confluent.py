@@ -1,4 +1,4 @@
-"""confluent-kafka: librdkafka behind its Python binding."""
+"""The confluent-kafka (librdkafka) driver."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from pykbroker_conformance.clients.drivers import base
 from pykbroker_conformance.clients.drivers.base import BrokerError, Message, Received
 from pykbroker_conformance.clients.members import Member
 
-NO_TIMESTAMP = 0  # librdkafka: now
-TRANSACTION_S = 20.0
+NO_TIMESTAMP = 0  # librdkafka then uses the current time.
+TRANSACTION_TIMEOUT_S = 20.0
 
 
 @contextlib.contextmanager
@@ -45,11 +45,11 @@ class _Producer(base.Producer):
         self._acks: list[tuple[int, int] | ck.KafkaError | None] = []
 
     def send(self, topic: str, message: Message) -> None:
-        place = len(self._acks)
+        index = len(self._acks)
         self._acks.append(None)
 
         def delivered(error: ck.KafkaError | None, ack: ck.Message) -> None:
-            self._acks[place] = error or (ack.partition(), ack.offset())
+            self._acks[index] = error or (ack.partition(), ack.offset())
 
         self._producer.produce(
             topic,
@@ -73,42 +73,42 @@ class _Producer(base.Producer):
 
     def init_transactions(self) -> None:
         with _errors():
-            self._producer.init_transactions(TRANSACTION_S)
+            self._producer.init_transactions(TRANSACTION_TIMEOUT_S)
 
     def begin(self) -> None:
         with _errors():
             self._producer.begin_transaction()
 
     def send_offsets(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        places = [ck.TopicPartition(topic, p, offset) for p, offset in offsets.items()]
+        positions = [ck.TopicPartition(topic, p, offset) for p, offset in offsets.items()]
         consumer = ck.Consumer({"bootstrap.servers": self._bootstrap, "group.id": group, "log_level": 0})
         try:
             with _errors():
                 metadata = consumer.consumer_group_metadata()
-                self._producer.send_offsets_to_transaction(places, metadata, TRANSACTION_S)
+                self._producer.send_offsets_to_transaction(positions, metadata, TRANSACTION_TIMEOUT_S)
         finally:
             consumer.close()
 
     def commit(self) -> None:
         with _errors():
-            self._producer.commit_transaction(TRANSACTION_S)
+            self._producer.commit_transaction(TRANSACTION_TIMEOUT_S)
 
     def abort(self) -> None:
         with _errors():
-            self._producer.abort_transaction(TRANSACTION_S)
+            self._producer.abort_transaction(TRANSACTION_TIMEOUT_S)
 
     def close(self) -> None:
-        with contextlib.suppress(ck.KafkaException):  # of one that was fenced
+        with contextlib.suppress(ck.KafkaException):  # Raised if the producer was fenced.
             self._producer.flush(5)
 
 
 class ConfluentDriver(base.Driver):
     name = "confluent-kafka"
     assignors = frozenset({"range", "roundrobin", "cooperative-sticky"})
-    cannot = {"no partitions": "librdkafka refuses 0 partitions itself"}
+    cannot = {"no partitions": "confluent-kafka rejects 0 partitions client-side"}
 
     def __init__(self, bootstrap: str, settings: dict[str, Any] | None = None) -> None:
-        """settings: librdkafka's, for all clients that this makes."""
+        """`settings` apply to every client that the driver creates."""
         super().__init__(bootstrap)
         self._settings = settings or {}
 
@@ -125,7 +125,7 @@ class ConfluentDriver(base.Driver):
         max_bytes: int | None = None,
     ) -> _Producer:
         config = {"acks": acks, "compression.type": codec, "linger.ms": 5, "enable.idempotence": idempotent}
-        # Without that, a broker that went away is asked again only after up to 10 s.
+        # The default reconnect backoff grows to 10 s.
         config |= {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200}
         if max_bytes is not None:
             config["message.max.bytes"] = max_bytes
@@ -162,23 +162,23 @@ class ConfluentDriver(base.Driver):
         if partition_bytes is not None:
             options["max.partition.fetch.bytes"] = partition_bytes
             options["fetch.max.bytes"] = partition_bytes * 3 // 2
-            # librdkafka wants it below fetch.max.bytes.
+            # librdkafka requires it to be below fetch.max.bytes.
             options["message.max.bytes"] = partition_bytes * 7 // 5
-        got: list[Received] = []
+        records: list[Received] = []
         with self._consumer(**options) as consumer:
             consumer.assign([ck.TopicPartition(topic, p, offset) for p, offset in starts.items()])
             late = base.deadline_in(timeout_s)
-            while len(got) < count and not late():
+            while len(records) < count and not late():
                 for message in consumer.consume(1000, 0.2):
                     if message.error():
                         raise BrokerError(message.error().code(), str(message.error()))
-                    got.append(_received(message))
-        return got
+                    records.append(_received(message))
+        return records
 
     def offsets_for_times(self, topic: str, times_ms: dict[int, int]) -> dict[int, int | None]:
         with self._consumer() as consumer:
-            asked = [ck.TopicPartition(topic, p, time_ms) for p, time_ms in times_ms.items()]
-            found = consumer.offsets_for_times(asked, timeout=10)
+            requested = [ck.TopicPartition(topic, p, time_ms) for p, time_ms in times_ms.items()]
+            found = consumer.offsets_for_times(requested, timeout=10)
         return {tp.partition: tp.offset if tp.offset >= 0 else None for tp in found}
 
     def watermarks(self, topic: str, partition: int) -> tuple[int, int]:
@@ -213,47 +213,48 @@ class ConfluentDriver(base.Driver):
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
         with self._consumer(group) as consumer:
-            wanted = [ck.TopicPartition(topic, p, offset) for p, offset in offsets.items()]
-            for done in consumer.commit(offsets=wanted, asynchronous=False):
+            positions = [ck.TopicPartition(topic, p, offset) for p, offset in offsets.items()]
+            for done in consumer.commit(offsets=positions, asynchronous=False):
                 if done.error:
                     raise ck.KafkaException(done.error)
 
     def committed(self, group: str, topic: str, partitions: Sequence[int]) -> dict[int, int | None]:
         with self._consumer(group) as consumer:
-            asked = [ck.TopicPartition(topic, p) for p in partitions]
-            found = consumer.committed(asked, timeout=10)
+            requested = [ck.TopicPartition(topic, p) for p in partitions]
+            found = consumer.committed(requested, timeout=10)
         return {tp.partition: tp.offset if tp.offset >= 0 else None for tp in found}
 
     @functools.cached_property
     def _admin(self) -> admin.AdminClient:
-        """One for the driver's life: the calls' futures die with their client."""
+        """The driver's only admin client. It must outlive the futures that it returns."""
         return admin.AdminClient(self._config())
 
     @staticmethod
-    def _only(futures: dict[Any, Future[Any]]) -> Any:
-        """The one result of an admin call about one thing."""
+    def _single_result(futures: dict[Any, Future[Any]]) -> Any:
         with _errors():
             (future,) = futures.values()
             return future.result(15)
 
     def create_topic(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
-        self._only(self._admin.create_topics([admin.NewTopic(topic, partitions, 1, config=configs or {})]))
+        self._single_result(
+            self._admin.create_topics([admin.NewTopic(topic, partitions, 1, config=configs or {})])
+        )
 
     def delete_topic(self, topic: str) -> None:
-        self._only(self._admin.delete_topics([topic]))
+        self._single_result(self._admin.delete_topics([topic]))
 
     def topics(self) -> set[str]:
         return set(self._admin.list_topics(timeout=10).topics)
 
     def partition_count(self, topic: str) -> int:
         names = ck.TopicCollection([topic])
-        return len(self._only(self._admin.describe_topics(names)).partitions)
+        return len(self._single_result(self._admin.describe_topics(names)).partitions)
 
     def create_partitions(self, topic: str, total: int) -> None:
-        self._only(self._admin.create_partitions([admin.NewPartitions(topic, total)]))
+        self._single_result(self._admin.create_partitions([admin.NewPartitions(topic, total)]))
 
     def _configs(self, kind: admin.ResourceType, name: str) -> dict[str, str | None]:
-        found = self._only(self._admin.describe_configs([admin.ConfigResource(kind, name)]))
+        found = self._single_result(self._admin.describe_configs([admin.ConfigResource(kind, name)]))
         return {key: entry.value for key, entry in found.items()}
 
     def topic_configs(self, topic: str) -> dict[str, str | None]:
@@ -265,7 +266,7 @@ class ConfluentDriver(base.Driver):
     def alter_topic_config(self, topic: str, name: str, value: str) -> None:
         entry = admin.ConfigEntry(name, value, incremental_operation=admin.AlterConfigOpType.SET)
         resource = admin.ConfigResource(admin.ResourceType.TOPIC, topic, incremental_configs=[entry])
-        self._only(self._admin.incremental_alter_configs([resource]))
+        self._single_result(self._admin.incremental_alter_configs([resource]))
 
     def delete_records(self, topic: str, before: dict[int, int]) -> dict[int, int]:
         futures = self._admin.delete_records([ck.TopicPartition(topic, p, o) for p, o in before.items()])
@@ -277,7 +278,7 @@ class ConfluentDriver(base.Driver):
             return {group.group_id for group in self._admin.list_consumer_groups().result(15).valid}
 
     def describe_group(self, group: str) -> tuple[str, int]:
-        found = self._only(self._admin.describe_consumer_groups([group]))
+        found = self._single_result(self._admin.describe_consumer_groups([group]))
         names = {
             "PREPARING_REBALANCING": "PreparingRebalance",
             "COMPLETING_REBALANCING": "CompletingRebalance",
@@ -285,7 +286,7 @@ class ConfluentDriver(base.Driver):
         return names.get(found.state.name, found.state.name.capitalize()), len(found.members)
 
     def delete_group(self, group: str) -> None:
-        self._only(self._admin.delete_consumer_groups([group]))
+        self._single_result(self._admin.delete_consumer_groups([group]))
 
     def broker_ids(self) -> set[int]:
         with _errors():
@@ -293,12 +294,11 @@ class ConfluentDriver(base.Driver):
 
 
 def _try_commit(consumer: ck.Consumer, member: Member) -> None:
-    """Commit the positions. While the group rebalances or its coordinator is away, the records stay owed, and the next poll
-    settles it."""
+    """Commit the positions. During a rebalance or coordinator change the records stay pending until the next poll."""
     try:
         consumer.commit(asynchronous=False)
     except ck.KafkaException as error:
-        settled_by_polling = (
+        retriable = (
             ck.KafkaError.REBALANCE_IN_PROGRESS,
             ck.KafkaError.ILLEGAL_GENERATION,
             ck.KafkaError.UNKNOWN_MEMBER_ID,
@@ -311,7 +311,7 @@ def _try_commit(consumer: ck.Consumer, member: Member) -> None:
             ck.KafkaError.NOT_COORDINATOR,
             ck.KafkaError.REQUEST_TIMED_OUT,
         )
-        if error.args[0].code() not in settled_by_polling:
+        if error.args[0].code() not in retriable:
             raise
     else:
         member.committed()

@@ -1,4 +1,4 @@
-"""kafka-python (3.x)."""
+"""The kafka-python 3.x driver."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ ASSIGNORS = {
     "roundrobin": RoundRobinPartitionAssignor,
     "cooperative-sticky": CooperativeStickyAssignor,
 }
-# A poll that times out while the member joins leaves kafka-python 3.0.12 with a generation but no assignment, now
-# and then: it sends nothing more, and its session runs out. So polls are longer than a join takes.
+# If a poll times out during a join, kafka-python 3.0.12 sometimes keeps a generation without an assignment and goes
+# silent until its session expires. So a poll must last longer than a join.
 POLL_MS = 1000
-INVALID_CONFIG = 40  # some calls give errors as text only
+INVALID_CONFIG = 40  # Some calls report errors only as text.
 QUICK_RECONNECT = {"reconnect_backoff_ms": 20, "reconnect_backoff_max_ms": 200}
 
 
@@ -67,7 +67,7 @@ def _received(batches: dict[TopicPartition, list[Any]]) -> list[Received]:
     ]
 
 
-def _places(topic: str, offsets: dict[int, int]) -> dict[TopicPartition, OffsetAndMetadata]:
+def _positions(topic: str, offsets: dict[int, int]) -> dict[TopicPartition, OffsetAndMetadata]:
     return {TopicPartition(topic, p): OffsetAndMetadata(o, "", -1) for p, o in offsets.items()}
 
 
@@ -99,7 +99,7 @@ class _Producer(base.Producer):
 
     def send_offsets(self, group: str, topic: str, offsets: dict[int, int]) -> None:
         with _errors():
-            self._producer.send_offsets_to_transaction(_places(topic, offsets), group)
+            self._producer.send_offsets_to_transaction(_positions(topic, offsets), group)
 
     def commit(self) -> None:
         with _errors():
@@ -113,8 +113,8 @@ class _Producer(base.Producer):
         self._producer.close(5)
 
 
-class _Reporting(ConsumerRebalanceListener):
-    """What was polled but not committed is not this member's, once the partition is taken away."""
+class _RebalanceListener(ConsumerRebalanceListener):
+    """A listener that drops the uncommitted records of revoked partitions."""
 
     def __init__(self, member: Member, consumer: KafkaConsumer) -> None:
         self._member, self._consumer = member, consumer
@@ -129,7 +129,7 @@ class _Reporting(ConsumerRebalanceListener):
 class KafkaPythonDriver(base.Driver):
     name = "kafka-python"
     assignors = frozenset(ASSIGNORS)
-    cannot = {"null key and value": "kafka-python refuses a record with neither key nor value"}
+    cannot = {"null key and value": "kafka-python rejects a record with neither key nor value"}
 
     def producer(
         self,
@@ -188,15 +188,15 @@ class KafkaPythonDriver(base.Driver):
                 "max_partition_fetch_bytes": partition_bytes,
                 "fetch_max_bytes": partition_bytes * 3 // 2,
             }
-        got: list[Received] = []
+        records: list[Received] = []
         with self._consumer(**options) as consumer:
             consumer.assign([TopicPartition(topic, p) for p in starts])
             for partition, offset in starts.items():
                 consumer.seek(TopicPartition(topic, partition), offset)
             late = base.deadline_in(timeout_s)
-            while len(got) < count and not late():
-                got += _received(consumer.poll(timeout_ms=200))
-        return got
+            while len(records) < count and not late():
+                records += _received(consumer.poll(timeout_ms=200))
+        return records
 
     def offsets_for_times(self, topic: str, times_ms: dict[int, int]) -> dict[int, int | None]:
         with self._consumer() as consumer:
@@ -204,9 +204,11 @@ class KafkaPythonDriver(base.Driver):
         return {tp.partition: where.offset if where else None for tp, where in found.items()}
 
     def watermarks(self, topic: str, partition: int) -> tuple[int, int]:
-        asked = TopicPartition(topic, partition)
+        requested = TopicPartition(topic, partition)
         with self._consumer() as consumer:
-            return consumer.beginning_offsets([asked])[asked], consumer.end_offsets([asked])[asked]
+            return consumer.beginning_offsets([requested])[requested], consumer.end_offsets([requested])[
+                requested
+            ]
 
     def run_member(self, member: Member) -> None:
         options: dict[str, Any] = {
@@ -217,11 +219,11 @@ class KafkaPythonDriver(base.Driver):
             "group_instance_id": member.instance_id,
         }
         with self._consumer(member.group, **options) as consumer:
-            consumer.subscribe([member.topic], listener=_Reporting(member, consumer))
+            consumer.subscribe([member.topic], listener=_RebalanceListener(member, consumer))
             while not member.leaving.is_set():
                 try:
                     member.polled(_received(consumer.poll(timeout_ms=POLL_MS)))
-                # The broker is away: kafka-python now and then says so, and goes on.
+                # kafka-python sometimes raises this while the broker is down, and then recovers.
                 except KafkaConnectionError:
                     member.leaving.wait(0.05)
                     continue
@@ -232,7 +234,7 @@ class KafkaPythonDriver(base.Driver):
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
         with self._consumer(group) as consumer:
             consumer.assign([TopicPartition(topic, p) for p in offsets])
-            consumer.commit(_places(topic, offsets))
+            consumer.commit(_positions(topic, offsets))
 
     def committed(self, group: str, topic: str, partitions: Sequence[int]) -> dict[int, int | None]:
         with self._consumer(group) as consumer:
@@ -248,9 +250,9 @@ class KafkaPythonDriver(base.Driver):
             client.close()
 
     def create_topic(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
-        wanted = {"num_partitions": partitions, "replication_factor": 1, "configs": configs or {}}
+        spec = {"num_partitions": partitions, "replication_factor": 1, "configs": configs or {}}
         with self._admin() as client:
-            client.create_topics({topic: wanted})
+            client.create_topics({topic: spec})
 
     def delete_topic(self, topic: str) -> None:
         with self._admin() as client:
@@ -315,9 +317,8 @@ class KafkaPythonDriver(base.Driver):
 
 
 def _try_commit(consumer: KafkaConsumer, member: Member) -> None:
-    """Commit the positions. While the group rebalances or its coordinator is away, the records stay owed, and the next poll
-    settles it."""
-    settled_by_polling = (
+    """Commit the positions. During a rebalance or coordinator change the records stay pending until the next poll."""
+    retriable = (
         CommitFailedError,
         IllegalGenerationError,
         KafkaConnectionError,
@@ -327,6 +328,6 @@ def _try_commit(consumer: KafkaConsumer, member: Member) -> None:
     )
     try:
         consumer.commit()
-    except settled_by_polling:
+    except retriable:
         return
     member.committed()

@@ -1,19 +1,18 @@
-"""Client libraries of other languages: a program for each (programs/), one process for a driver and one for each member.
+"""The driver for client libraries in other languages, which run as programs (programs/).
 
-Processes that did their work serve the next test: a JVM takes seconds to be warm.
-
-The process gets the broker's address as its argument and then reads commands, one JSON object a line:
+Each driver and each group member has its own process. Idle processes are reused, because a JVM takes seconds to warm
+up. A program gets the broker's address as its argument, and reads one JSON command per line:
 
     {"verb": "watermarks", "topic": "t", "partition": 0}
 
-and writes one answer a line: `{"ok": value}`, `{"error": code, "text": ...}` with Kafka's error code (-1: the client's own
-error) or `{"cannot": reason}`. Bytes travel in base64, maps by partition have strings as keys. The verbs are those of
-`base.Driver` with their arguments by name. `about` tells the library's name and version, its codecs, assignors and what it
-cannot do. `open_producer` answers with a number, which the verbs of a producer name.
+It replies with one line: `{"ok": value}`, `{"cannot": reason}`, or `{"error": code, "text": ...}` with Kafka's error
+code, or -1 for a client-side error. Bytes are base64, and partition keys are strings. The verbs are the methods of
+`base.Driver`, with named arguments, and also:
 
-`member` makes the process a member of a group: it writes `{"holds": [partition, ...]}` when its partitions change,
-`{"taken": [record, ...]}` for records whose commit succeeded, and when `{"verb": "leave"}` comes, leaves, answers the first
-command and is an ordinary program again.
+- `about` returns the library's version, codecs, assignors and missing features.
+- `open_producer` returns a number that the producer verbs refer to.
+- `member` joins a group. The program writes `{"holds": [partition, ...]}` when its assignment changes, and `{"taken":
+  [record, ...]}` after each successful commit. On `{"verb": "leave"}` it leaves and replies to `member`.
 """
 
 from __future__ import annotations
@@ -42,11 +41,11 @@ PROGRAMS = {
     "platformatic": ("node", "platformatic"),
     "rskafka": ("rust", "rskafka"),
 }
-LEAVING_S = 15.0
+EXIT_TIMEOUT_S = 15.0
 
 
-class ProgramEnded(Exception):
-    """The process is gone without an answer; the text is the end of its error output."""
+class ProgramExited(Exception):
+    """The program exited without replying. The message ends with its standard error output."""
 
 
 def _text(data: bytes | None) -> str | None:
@@ -84,8 +83,6 @@ def _by_partition(found: dict[str, int | None]) -> dict[int, int | None]:
 
 
 class Process:
-    """The program, running."""
-
     def __init__(self, command: Sequence[str], bootstrap: str) -> None:
         self.started_as = (*command, bootstrap)
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - closed with the process
@@ -97,47 +94,46 @@ class Process:
             text=True,
         )
         self._lock = threading.Lock()
-        self.is_waiting = True  # for a command: every one so far had its answer
+        self.is_idle = True  # Whether every command so far has had its reply.
 
     def write(self, command: dict[str, Any]) -> None:
         assert self._process.stdin is not None
-        self.is_waiting = False
-        with contextlib.suppress(BrokenPipeError):  # the next read tells what happened
+        self.is_idle = False
+        with contextlib.suppress(BrokenPipeError):  # The next read reports the exit.
             self._process.stdin.write(json.dumps(command) + "\n")
             self._process.stdin.flush()
 
     def read(self) -> dict[str, Any]:
-        """The next line. Raises: ProgramEnded, BrokerError, Cannot."""
+        """Return the next line, or raise the error that it reports."""
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:
-            self._process.wait(LEAVING_S)
+            self._process.wait(EXIT_TIMEOUT_S)
             self._errors.seek(0)
-            raise ProgramEnded(
+            raise ProgramExited(
                 f"exit {self._process.returncode}: {self._errors.read()[-3000:].decode(errors='replace')}"
             )
-        answer: dict[str, Any] = json.loads(line)
-        self.is_waiting = not answer.keys() & {"holds", "taken"}
-        if "cannot" in answer:
-            raise Cannot(answer["cannot"])
-        if "error" in answer:
-            raise BrokerError(answer["error"], answer["text"])
-        return answer
+        reply: dict[str, Any] = json.loads(line)
+        self.is_idle = not reply.keys() & {"holds", "taken"}
+        if "cannot" in reply:
+            raise Cannot(reply["cannot"])
+        if "error" in reply:
+            raise BrokerError(reply["error"], reply["text"])
+        return reply
 
-    def ask(self, verb: str, **arguments: Any) -> Any:
-        """One command and its answer."""
-        with self._lock:  # a test's thread and a member's may share the driver
+    def call(self, verb: str, **arguments: Any) -> Any:
+        with self._lock:  # A test and a member thread may share the driver.
             self.write({"verb": verb, **arguments})
             return self.read()["ok"]
 
     def close(self) -> None:
-        """End of input is the sign to go; what does not follow is killed."""
+        """Close the program's input, and kill it if it does not exit."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         with contextlib.suppress(BrokenPipeError):
             self._process.stdin.close()
         try:
-            self._process.wait(LEAVING_S)
+            self._process.wait(EXIT_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
@@ -148,8 +144,8 @@ class Process:
 _idle: list[Process] = []
 
 
-def _take(command: Sequence[str], bootstrap: str) -> Process:
-    """A process for one user at a time: one that waits for commands, or a new one."""
+def _acquire(command: Sequence[str], bootstrap: str) -> Process:
+    """Return an idle process or start one, for exclusive use."""
     for process in _idle:
         if process.started_as == (*command, bootstrap):
             _idle.remove(process)
@@ -157,15 +153,15 @@ def _take(command: Sequence[str], bootstrap: str) -> Process:
     return Process(command, bootstrap)
 
 
-def _give_back(process: Process) -> None:
-    if process.is_waiting:
+def _release(process: Process) -> None:
+    if process.is_idle:
         _idle.append(process)
     else:
         process.close()
 
 
 def close_all() -> None:
-    """End the processes that wait for the next test."""
+    """Stop the idle processes."""
     while _idle:
         _idle.pop().close()
 
@@ -173,56 +169,54 @@ def close_all() -> None:
 class _Producer(base.Producer):
     def __init__(self, process: Process, options: dict[str, Any]) -> None:
         self._process = process
-        self._number = process.ask("open_producer", **options)
+        self._number = process.call("open_producer", **options)
 
-    def _ask(self, verb: str, **arguments: Any) -> Any:
-        return self._process.ask(verb, producer=self._number, **arguments)
+    def _call(self, verb: str, **arguments: Any) -> Any:
+        return self._process.call(verb, producer=self._number, **arguments)
 
     def send(self, topic: str, message: Message) -> None:
-        self._ask("send", topic=topic, message=_sent(message))
+        self._call("send", topic=topic, message=_sent(message))
 
     def flush(self, timeout_s: float = 20.0) -> list[tuple[int, int]]:
         return [
-            (partition, offset) for partition, offset in self._ask("flush", timeout_ms=int(timeout_s * 1000))
+            (partition, offset) for partition, offset in self._call("flush", timeout_ms=int(timeout_s * 1000))
         ]
 
     def begin(self) -> None:
-        self._ask("begin")
+        self._call("begin")
 
     def send_offsets(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        self._ask("send_offsets", group=group, topic=topic, offsets=offsets)
+        self._call("send_offsets", group=group, topic=topic, offsets=offsets)
 
     def commit(self) -> None:
-        self._ask("end", commit=True)
+        self._call("end", commit=True)
 
     def abort(self) -> None:
-        self._ask("end", commit=False)
+        self._call("end", commit=False)
 
     def close(self) -> None:
-        self._ask("close_producer")
+        self._call("close_producer")
 
 
 class ProgramDriver(base.Driver):
-    """Any library that has a program. Raises: Cannot if it cannot be built here."""
-
     def __init__(self, name: str, bootstrap: str) -> None:
         super().__init__(bootstrap)
         try:
             self._command = building.command(*PROGRAMS[name])
         except Unavailable as error:
             raise Cannot(f"{name}: {error}") from error
-        self._process = _take(self._command, bootstrap)
-        about = self._process.ask("about")
+        self._process = _acquire(self._command, bootstrap)
+        about = self._process.call("about")
         self.name, self.version = name, about["version"]
         self.codecs, self.assignors = frozenset(about["codecs"]), frozenset(about["assignors"])
         self.cannot = about["cannot"]
 
     def close(self) -> None:
-        _give_back(self._process)
+        _release(self._process)
 
-    def _ask(self, verb: str, **arguments: Any) -> Any:
+    def _call(self, verb: str, **arguments: Any) -> Any:
         self.needs(verb)
-        return self._process.ask(verb, **arguments)
+        return self._process.call(verb, **arguments)
 
     def producer(
         self,
@@ -254,7 +248,7 @@ class ProgramDriver(base.Driver):
         partition_bytes: int | None = None,
         committed_only: bool = False,
     ) -> list[Received]:
-        records = self._ask(
+        records = self._call(
             "read",
             topic=topic,
             starts=starts,
@@ -266,16 +260,16 @@ class ProgramDriver(base.Driver):
         return [_received(record) for record in records]
 
     def offsets_for_times(self, topic: str, times_ms: dict[int, int]) -> dict[int, int | None]:
-        return _by_partition(self._ask("offsets_for_times", topic=topic, times_ms=times_ms))
+        return _by_partition(self._call("offsets_for_times", topic=topic, times_ms=times_ms))
 
     def watermarks(self, topic: str, partition: int) -> tuple[int, int]:
-        low, high = self._ask("watermarks", topic=topic, partition=partition)
+        low, high = self._call("watermarks", topic=topic, partition=partition)
         return low, high
 
     def run_member(self, member: Member) -> None:
         self.needs("member", *["static members"] * bool(member.instance_id))
-        process = _take(self._command, self.bootstrap)
-        telling = threading.Thread(target=_tell_to_leave, args=(member, process), daemon=True)
+        process = _acquire(self._command, self.bootstrap)
+        leave_thread = threading.Thread(target=_send_leave, args=(member, process), daemon=True)
         try:
             process.write(
                 {
@@ -286,7 +280,7 @@ class ProgramDriver(base.Driver):
                     "instance_id": member.instance_id,
                 }
             )
-            telling.start()
+            leave_thread.start()
             while "ok" not in (event := process.read()):
                 if "holds" in event:
                     member.holds(event["holds"])
@@ -294,58 +288,58 @@ class ProgramDriver(base.Driver):
                     member.polled(_received(record) for record in event["taken"])
                     member.committed()
         finally:
-            member.leaving.set()  # also of a member that failed: its thread ends
-            telling.join()
-            _give_back(process)
+            member.leaving.set()  # Also ends the helper thread if the member failed.
+            leave_thread.join()
+            _release(process)
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        self._ask("commit", group=group, topic=topic, offsets=offsets)
+        self._call("commit", group=group, topic=topic, offsets=offsets)
 
     def committed(self, group: str, topic: str, partitions: Sequence[int]) -> dict[int, int | None]:
-        return _by_partition(self._ask("committed", group=group, topic=topic, partitions=list(partitions)))
+        return _by_partition(self._call("committed", group=group, topic=topic, partitions=list(partitions)))
 
     def create_topic(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
         self.needs(*["topic configs"] * bool(configs))
-        self._ask("create_topic", topic=topic, partitions=partitions, configs=configs or {})
+        self._call("create_topic", topic=topic, partitions=partitions, configs=configs or {})
 
     def delete_topic(self, topic: str) -> None:
-        self._ask("delete_topic", topic=topic)
+        self._call("delete_topic", topic=topic)
 
     def topics(self) -> set[str]:
-        return set(self._ask("topics"))
+        return set(self._call("topics"))
 
     def partition_count(self, topic: str) -> int:
-        return int(self._ask("partition_count", topic=topic))
+        return int(self._call("partition_count", topic=topic))
 
     def create_partitions(self, topic: str, total: int) -> None:
-        self._ask("create_partitions", topic=topic, total=total)
+        self._call("create_partitions", topic=topic, total=total)
 
     def topic_configs(self, topic: str) -> dict[str, str | None]:
-        return dict(self._ask("topic_configs", topic=topic))
+        return dict(self._call("topic_configs", topic=topic))
 
     def broker_configs(self, broker_id: int) -> dict[str, str | None]:
-        return dict(self._ask("broker_configs", broker=broker_id))
+        return dict(self._call("broker_configs", broker=broker_id))
 
     def alter_topic_config(self, topic: str, name: str, value: str) -> None:
-        self._ask("alter_topic_config", topic=topic, name=name, value=value)
+        self._call("alter_topic_config", topic=topic, name=name, value=value)
 
     def delete_records(self, topic: str, before: dict[int, int]) -> dict[int, int]:
-        return {int(p): low for p, low in self._ask("delete_records", topic=topic, before=before).items()}
+        return {int(p): low for p, low in self._call("delete_records", topic=topic, before=before).items()}
 
     def groups(self) -> set[str]:
-        return set(self._ask("groups"))
+        return set(self._call("groups"))
 
     def describe_group(self, group: str) -> tuple[str, int]:
-        state, members = self._ask("describe_group", group=group)
+        state, members = self._call("describe_group", group=group)
         return state, members
 
     def delete_group(self, group: str) -> None:
-        self._ask("delete_group", group=group)
+        self._call("delete_group", group=group)
 
     def broker_ids(self) -> set[int]:
-        return set(self._ask("broker_ids"))
+        return set(self._call("broker_ids"))
 
 
-def _tell_to_leave(member: Member, process: Process) -> None:
+def _send_leave(member: Member, process: Process) -> None:
     member.leaving.wait()
     process.write({"verb": "leave"})

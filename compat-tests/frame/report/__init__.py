@@ -1,1 +1,1 @@
-"""What came of a run: results in numbers, as JSON, as one HTML page."""
+"""Reports of a run: terminal summary, JSON and HTML."""

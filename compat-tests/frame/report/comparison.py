@@ -1,10 +1,7 @@
-"""The page that compares brokers (docs/generated/conformance.md): Markdown, from the JSON reports of their last runs.
+"""The generator of docs/generated/conformance.md, which compares brokers.
 
-Totals for each broker, a row for each feature, then for each broker what failed, one line a case. Shares are of what was
-asked: what a broker does not announce is not held against it.
-
-The page is its own memory: what it says of a broker is an Entry, made from a run or read from the page as it stands. So one
-broker is asked anew, and the others keep what was found of them, wherever that was.
+The page also stores the results: each broker's Entry comes either from a new JSON report or from the existing page. So
+one broker can be retested while the others keep their figures.
 """
 
 from __future__ import annotations
@@ -24,39 +21,52 @@ from pykbroker_conformance.frame.report.results import (
     PASS,
     VERDICTS,
     Result,
+    label,
 )
 
-REASONS = 8  # that are shown of why checks were not observable
+MAX_REASONS = 8
 BROKERS = "## Brokers"
 FEATURES = "## Features"
-WHAT_FAILS = ": what fails"
-NOT_ASKED_WORDS = " was not asked "
+FAILURES_SUFFIX = ": failures"
+NOT_TESTED = " was not tested "
 
 HEAD = """\
-# Conformance
+# Conformance results
 
-The same questions to several brokers that speak Kafka's protocol. Made by `python -m tests.suite.results`; what the
-outcomes mean, and how to ask another broker: [compat-tests/README.md](../../compat-tests/README.md). What a broker does not
-announce is "not served" and not held against it. Apache Kafka and pykbroker run with the settings under which all can be
-observed, the others as they come; these are asked in haste (a check that takes longer than some seconds fails, and its case
-is "not asked" in further versions), and started again when they die or hang. Each has its time: what a run did not
-come to is "not asked" too. Where there were several runs in a row, the last is shown; "all the same": each check ended alike
-in all of them.
+These are the results of the [conformance suite](../../compat-tests/README.md) for several Kafka-compatible brokers.
+`python -m tests.suite.results` generates this page, and the suite's manual explains the outcomes.
+
+- A check is "unsupported", and does not count as a failure, if the broker does not advertise what it needs.
+- Apache Kafka and pykbroker run with the settings that make every case observable. The other brokers run with their
+  defaults and with `--check-timeout`, and are restarted when they crash or hang.
+- A check is "not run" if another version of its case failed slowly, or if the run reached its time limit.
+- For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
 """
 
-LEARNT = """\
-## What was learnt about Kafka
+MUTATION_TESTING = """\
+## Mutation testing of the suite
 
-The cases state what Apache Kafka does, and it was asked each of them. What its documentation does not say stands in
-[kafka-facts.md](../kafka-facts.md).
+Each mutant (tests/suite/planted) is a copy of pykbroker with one deliberate bug, which the suite must detect. A case
+counts for at most two mutants. Blind mutants were written without looking at the cases.
+"""
+
+UNDOCUMENTED = """\
+## Undocumented Kafka behavior
+
+Every case was verified against Apache Kafka. [kafka-facts.md](../kafka-facts.md) lists the behavior that Kafka's
+documentation does not describe.
 """
 
 
 @dataclass(frozen=True)
 class Run:
-    """The last run on one broker. collected: checks that it was to ask. unavailable: why there was none.
+    """A broker's last run.
 
-    runs: how many there were in a row; unsteady: checks that did not end alike in all of them.
+    Attributes:
+        collected: The number of planned checks.
+        unavailable: Why the broker could not be tested.
+        runs: The number of consecutive runs.
+        unsteady: The checks whose outcome varied between them.
     """
 
     name: str
@@ -72,7 +82,6 @@ class Run:
 
     @classmethod
     def read(cls, name: str, report: dict[str, Any]) -> Run:
-        """From a JSON report, as written by writing.write_json or for a broker that could not be started."""
         broker = report["broker"]
         checks = tuple(Result(**check) for check in report.get("checks", ()))
         return cls(
@@ -89,7 +98,7 @@ class Run:
         )
 
     def counts(self) -> Counter[str]:
-        """Verdict -> number. Checks that the run did not come to were not asked."""
+        """Count the verdicts. Checks that the run never reached count as not run."""
         counts = Counter(check.verdict for check in self.checks)
         counts[NOT_ASKED] += max(0, self.collected - len(self.checks))
         return counts
@@ -97,10 +106,13 @@ class Run:
 
 @dataclass(frozen=True)
 class Entry:
-    """What the page says of one broker, as Markdown.
+    """A broker's parts of the page, in Markdown.
 
-    totals: its row of the first table; empty where it was not asked, and `absent` has the line that says why.
-    features: (kind, feature) -> cell. failures: what stands under its own heading.
+    Attributes:
+        totals: Its row in the first table, or "" if it was not tested.
+        absent: Why it was not tested.
+        features: Its cells, by (kind, feature).
+        failures: The text of its own section.
     """
 
     name: str
@@ -117,49 +129,48 @@ class Entry:
 
 
 def comparison(entries: Sequence[Entry], planted: str | None) -> str:
-    """The page. planted: the score of the planted bugs as Markdown, if there is one."""
-    asked = [entry for entry in entries if entry.totals]
+    """Render the page. `planted` is the mutation score in Markdown, if there is one."""
+    tested = [entry for entry in entries if entry.totals]
     absent = [entry.absent for entry in entries if entry.absent]
-    columns = _row(["broker", "version", "date", "line", *VERDICTS, "passed of asked", "minutes", "runs"])
-    parts = [HEAD, BROKERS, _table([columns, *(entry.totals for entry in asked)])]
+    columns = _row(
+        ["broker", "version", "date", "Kafka line", *map(label, VERDICTS), "pass rate", "minutes", "runs"]
+    )
+    parts = [HEAD, BROKERS, _table([columns, *(entry.totals for entry in tested)])]
     parts += ["\n".join(absent)] if absent else []
-    parts += [FEATURES, "Passed of asked; empty: nothing of it is served, observable or was asked."]
-    parts.append(_table(_feature_rows(asked)))
-    parts += [f"## {entry.name}{WHAT_FAILS}\n\n{entry.failures}" for entry in asked]
+    parts += [FEATURES, "Each cell shows how many checks passed, of those that ran. It is empty if none ran."]
+    parts.append(_table(_feature_rows(tested)))
+    parts += [f"## {entry.name}{FAILURES_SUFFIX}\n\n{entry.failures}" for entry in tested]
     if planted is not None:
-        parts.append(f"## How the suite is checked\n\n{_planted_words()}\n\n{planted}")
-    parts.append(LEARNT)
+        parts += [MUTATION_TESTING, planted]
+    parts.append(UNDOCUMENTED)
     return "\n\n".join(part.strip("\n") for part in parts) + "\n"
 
 
 def entries_on(page: str) -> list[Entry]:
-    """What a page that `comparison` has made says of each broker."""
+    """Parse a page that `comparison` rendered."""
     sections = dict(_sections(page))
     totals = {_cells(row)[0]: row for row in _rows(sections[BROKERS])[1:]}
     names, *rows = [_cells(row) for row in _rows(sections[FEATURES])]
     features = {
-        name: {(kind, feature): cells[place] for kind, feature, *cells in rows}
-        for place, name in enumerate(names[2:])
+        name: {(kind, feature): cells[column] for kind, feature, *cells in rows}
+        for column, name in enumerate(names[2:])
     }
-    asked = [
-        Entry(name, row, "", features[name], sections[f"## {name}{WHAT_FAILS}"])
+    tested = [
+        Entry(name, row, "", features[name], sections[f"## {name}{FAILURES_SUFFIX}"])
         for name, row in totals.items()
     ]
     lines = [line for line in sections[BROKERS].splitlines() if line.startswith("- ")]
-    return asked + [
-        Entry(line.removeprefix("- ").partition(NOT_ASKED_WORDS)[0], absent=line) for line in lines
-    ]
+    return tested + [Entry(line.removeprefix("- ").partition(NOT_TESTED)[0], absent=line) for line in lines]
 
 
 def _sections(page: str) -> Iterator[tuple[str, str]]:
-    """(heading, text) of each part that begins with `## `."""
     for part in page.split("\n## ")[1:]:
         heading, _, text = part.partition("\n")
         yield f"## {heading}", text.strip("\n")
 
 
 def _rows(section: str) -> list[str]:
-    """Of the table in it, without the line of dashes."""
+    """Return the section's table rows, without the separator."""
     return [line for line in section.splitlines() if line.startswith("| ")]
 
 
@@ -167,19 +178,12 @@ def _cells(row: str) -> list[str]:
     return [cell.strip() for cell in row.removeprefix("|").removesuffix("|").split("|")]
 
 
-def _planted_words() -> str:
-    return (
-        "Bugs are planted into pykbroker, one at a time (tests/suite/planted), and the suite is asked to find them. One\n"
-        "and the same case counts for two bugs at most; blind bugs were written without looking at the cases."
-    )
-
-
-def share(counts: Counter[str]) -> str:
-    """Of the checks that were asked, those that passed: `99.2 %`, rounded so that 100 % means all."""
-    asked = sum(counts[verdict] for verdict in ASKED)
-    if not asked:
+def pass_rate(counts: Counter[str]) -> str:
+    """Format the pass rate, rounded down so that 100 % means all."""
+    tested = sum(counts[verdict] for verdict in ASKED)
+    if not tested:
         return "-"
-    tenths = 1000 * counts[PASS] // asked
+    tenths = 1000 * counts[PASS] // tested
     return f"{tenths // 10}.{tenths % 10} %" if tenths < 1000 else "100 %"
 
 
@@ -188,7 +192,6 @@ def _row(cells: Sequence[object]) -> str:
 
 
 def _table(rows: Sequence[str]) -> str:
-    """The first row names the columns."""
     return "\n".join([rows[0], "|---" * len(_cells(rows[0])) + "|", *rows[1:]])
 
 
@@ -196,47 +199,46 @@ def _totals(run: Run) -> str:
     counts = run.counts()
     numbers = [counts[verdict] for verdict in VERDICTS]
     facts = [run.name, run.version, run.date, run.line or "none"]
-    return _row([*facts, *numbers, share(counts), f"{run.duration_s / 60:.1f}", _runs(run)])
+    return _row([*facts, *numbers, pass_rate(counts), f"{run.duration_s / 60:.1f}", _runs(run)])
 
 
 def _runs(run: Run) -> str:
-    """`10, all the same`."""
     if run.runs == 1:
         return "1"
-    return f"{run.runs}, {f'{len(run.unsteady)} checks differ' if run.unsteady else 'all the same'}"
+    return f"{run.runs}, {f'{len(run.unsteady)} checks differ' if run.unsteady else 'identical'}"
 
 
 def _absent(run: Run, why: str) -> str:
-    return f"- {run.name}{NOT_ASKED_WORDS}({run.date}): {' '.join(why.split())[-300:]}"
+    return f"- {run.name}{NOT_TESTED}({run.date}): {' '.join(why.split())[-300:]}"
 
 
 def _features(run: Run) -> dict[tuple[str, str], str]:
     found: dict[tuple[str, str], Counter[str]] = {}
     for check in run.checks:
         found.setdefault((check.kind, check.feature), Counter())[check.verdict] += 1
-    return {place: _cell(counts) for place, counts in found.items()}
+    return {key: _cell(counts) for key, counts in found.items()}
 
 
 def _feature_rows(entries: Sequence[Entry]) -> list[str]:
-    places = sorted({place for entry in entries for place in entry.features})
-    rows = [[*place, *(entry.features.get(place, "") for entry in entries)] for place in places]
+    keys = sorted({key for entry in entries for key in entry.features})
+    rows = [[*key, *(entry.features.get(key, "") for entry in entries)] for key in keys]
     return [_row(["kind", "feature", *(entry.name for entry in entries)]), *map(_row, rows)]
 
 
 def _cell(counts: Counter[str]) -> str:
-    asked = sum(counts[verdict] for verdict in ASKED)
-    if not asked:
+    tested = sum(counts[verdict] for verdict in ASKED)
+    if not tested:
         return ""
-    return str(asked) if counts[PASS] == asked else f"**{counts[PASS]}** of {asked}"
+    return str(tested) if counts[PASS] == tested else f"**{counts[PASS]}** of {tested}"
 
 
 def _failures(run: Run) -> Iterator[str]:
     failed = [check for check in run.checks if check.verdict in (FAIL, KNOWN)]
     cases = list(_cases(failed))
     if not cases:
-        yield "Nothing."
+        yield "None."
     else:
-        yield f"<details><summary>{len(failed)} checks of {len(cases)} cases</summary>\n"
+        yield f"<details><summary>{len(failed)} checks in {len(cases)} cases</summary>\n"
         for file, found in groupby(cases, key=lambda case: case[0]):
             yield f"- {file}"
             yield from (f"  - {name}{versions}{note}" for _, name, versions, note in found)
@@ -244,18 +246,18 @@ def _failures(run: Run) -> Iterator[str]:
     reasons = Counter(check.reason for check in run.checks if check.verdict == NOT_OBSERVABLE)
     if reasons:
         yield "\nNot observable: " + "; ".join(
-            f"{reason} ({count})" for reason, count in reasons.most_common(REASONS)
+            f"{reason} ({count})" for reason, count in reasons.most_common(MAX_REASONS)
         )
 
 
 def _cases(checks: Sequence[Result]) -> Iterator[tuple[str, str, str, str]]:
-    """(file, case, versions, note) for each case that failed, in the order of files."""
+    """Yield (file, case, versions, note) for each failed case, in file order."""
 
-    def place(check: Result) -> tuple[str, str]:
+    def key(check: Result) -> tuple[str, str]:
         file, _, name = check.id.partition("::")
         return file.rpartition("cases/")[2], name.partition("[")[0]
 
-    for (file, name), found in groupby(sorted(checks, key=place), key=place):
+    for (file, name), found in groupby(sorted(checks, key=key), key=key):
         failed = list(found)
         known = {check.reason.partition(" (if this passes")[0] for check in failed if check.verdict == KNOWN}
         note = f" (known: {'; '.join(sorted(known))})" if known else ""

@@ -1,5 +1,6 @@
-"""What a run found, for people. A finding is a case that failed, in however many versions; a problem is what several of them
-may have in common, such as a request that the broker cannot answer at all.
+"""The grouping of failed checks for reports.
+
+A finding is a case that failed in one or more versions. A problem is a group of findings with the same symptom.
 """
 
 from __future__ import annotations
@@ -15,14 +16,14 @@ from pykbroker_conformance.frame.report.who import rank, who_is_hit
 
 ASKED = PASS, FAIL, KNOWN
 SERVER_ERROR = "error_code: -1 UNKNOWN_SERVER_ERROR"
-RAISED = re.compile(r"(\w+\.)*[A-Z]\w+: ")  # what stands before the text of an exception
-REFUSED = re.compile(r"\berror_code: (-?[1-9]\d*) (\w+)")
+EXCEPTION_PREFIX = re.compile(r"(\w+\.)*[A-Z]\w+: ")  # The exception type before a message.
+RESPONSE_ERROR = re.compile(r"\berror_code: (-?[1-9]\d*) (\w+)")
 ERROR_CODE = re.compile(r"<ErrorCode\.(\w+): (-?\d+)>")
 
 
 @dataclass(frozen=True)
 class Finding:
-    """failed: its checks that did, in the order of their versions. asked: how many of the case's checks were."""
+    """A failed case. `failed` is in version order, and `asked` counts the case's checks that ran."""
 
     case: str
     failed: Sequence[Result]
@@ -30,7 +31,7 @@ class Finding:
 
     @property
     def example(self) -> Result:
-        """The check that the report shows: the newest version, which current clients take."""
+        """The check that reports show: the highest version, which current clients use."""
         return self.failed[-1]
 
     @property
@@ -39,7 +40,7 @@ class Finding:
 
     @property
     def where(self) -> str:
-        """`OffsetCommit v0-3, v7`; of a case about no API its feature."""
+        """The failing versions, such as `OffsetCommit v0-3, v7`, or the feature if the case has no API."""
         apis = {check.api for check in self.failed if check.api}
         if not apis:
             return self.example.feature
@@ -48,34 +49,30 @@ class Finding:
 
     @property
     def hits(self) -> str:
-        """Whom it hits, in a sentence."""
         return who_is_hit(self.example)
 
     @property
     def checked(self) -> str:
-        """What the case wanted to be so."""
         return self.example.statement.removeprefix("assert ")
 
     @property
     def found(self) -> str:
-        """What was so instead."""
         return self.example.ended or in_short(self.example.reason)
 
     def command(self, broker: str) -> str:
-        """What asks this one check again. broker: shell words that say which, as HOST:PORT."""
+        """Return the command that reruns the check. `broker` is the shell text that selects the broker."""
         return f"pykbroker conformance {broker} {quoted(short(self.example.id))}"
 
 
 @dataclass(frozen=True)
 class Problem:
-    """findings: the one that hits most clients comes first. symptom: what they have in common; empty for a single one."""
+    """Findings in order of impact, and their common symptom, which is empty for a single finding."""
 
     findings: Sequence[Finding]
     symptom: str = ""
 
     @property
     def title(self) -> str:
-        """What it is about: what is common to its cases, or the request and the feature."""
         example = self.findings[0].example
         if common := self.symptom or symptom(example):
             return common
@@ -85,7 +82,7 @@ class Problem:
 
 
 def problems(results: Results) -> list[Problem]:
-    """What fails several cases comes first, then what most clients need; what is known, last."""
+    """Return the problems: those with several cases first, then by impact, and known failures last."""
     common: dict[str, list[Finding]] = {}
     for finding in findings(results):
         common.setdefault(symptom(finding.example) or finding.case, []).append(finding)
@@ -94,13 +91,13 @@ def problems(results: Results) -> list[Problem]:
 
 
 def findings(results: Results) -> list[Finding]:
-    """What most clients need comes first."""
+    """Return the failed cases in order of impact."""
 
-    def place(check: Result) -> tuple[str, str, int]:
+    def sort_key(check: Result) -> tuple[str, str, int]:
         return case_of(check), check.api or "", check.version or 0
 
     found = []
-    for case, group in groupby(sorted(results.checks.values(), key=place), key=case_of):
+    for case, group in groupby(sorted(results.checks.values(), key=sort_key), key=case_of):
         asked = [check for check in group if check.verdict in ASKED]
         if failed := [check for check in asked if check.verdict != PASS]:
             found.append(Finding(case, failed, len(asked)))
@@ -108,49 +105,48 @@ def findings(results: Results) -> list[Finding]:
 
 
 def symptom(check: Result) -> str:
-    """What no broker should answer to anything, if that is why the check failed; it has one cause, and fails many cases."""
+    """Describe the failure if it is of a kind that usually has one cause and fails many cases, or return ""."""
     if check.ended:
-        return "The broker dies or hangs."
+        return "The broker crashes or hangs."
     for exchange in reversed(check.exchanges):
         name = exchange["request"].partition("\n")[0].partition("Request")[0]
-        note = exchange["note"] if exchange["note"] in check.reason else ""  # else the case took it for right
+        note = exchange["note"] if exchange["note"] in check.reason else ""  # Otherwise the case expected it.
         if note.startswith("the broker closed the connection"):
-            return f"The broker closes the connection instead of answering {name}."
-        if " is answered wrongly: " in note:
-            return f"The answer to {name} is not what the schema of its version says."
+            return f"The broker closes the connection instead of responding to {name}."
+        if note.startswith("invalid response to "):
+            return f"The {name} response does not match its schema."
         if SERVER_ERROR in exchange["response"]:
-            return f"{name} is answered with UNKNOWN_SERVER_ERROR."
-    if check.exchanges:  # the last answer has an error, and the case wanted another one, or none
+            return f"{name} returns UNKNOWN_SERVER_ERROR."
+    if check.exchanges:  # Look for an unexpected error code in the last response.
         last = check.exchanges[-1]
-        error = REFUSED.search(last["response"])
+        error = RESPONSE_ERROR.search(last["response"])
         if error and re.search(rf"(?<![\w-]){error[1]}\b", in_short(check.reason)):
-            return f"{last['request'].partition('Request')[0]} is answered with {error[2]}."
+            return f"{last['request'].partition('Request')[0]} returns {error[2]}."
     return f"{NO_TOPIC.capitalize()}." if NO_TOPIC in check.reason else ""
 
 
 def in_short(reason: str) -> str:
-    """What pytest says of a failed assertion, without what it derives it from."""
+    """Reduce pytest's failure message to the failed comparison or the assertion's own message."""
     text = ERROR_CODE.sub(
-        r"\1 (\2)", reason.removeprefix(raised[0] if (raised := RAISED.match(reason)) else "")
+        r"\1 (\2)", reason.removeprefix(raised[0] if (raised := EXCEPTION_PREFIX.match(reason)) else "")
     )
     message, has_both, _ = text.partition("\nassert ")
     return message if has_both else text.partition("\n")[0].removeprefix("assert ")
 
 
 def case_of(check: Result) -> str:
-    """The case's name without versions and parameters."""
     return check.id.partition("[")[0]
 
 
 def short(check: str) -> str:
-    """A check's name without the folders that many share."""
+    """Remove the common directory prefixes from a check ID."""
     for folder in ("compat-tests/", "cases/", "behaviour/"):
         check = check.removeprefix(folder)
     return check
 
 
 def by_area(results: Results) -> dict[str, list[Result]]:
-    """Part of the suite, as `--only` takes it -> its checks."""
+    """Group the results by area, as `--only` names them."""
     found: dict[str, list[Result]] = {}
     for check in results.checks.values():
         found.setdefault(short(check.id).partition("/")[0], []).append(check)
@@ -158,7 +154,7 @@ def by_area(results: Results) -> dict[str, list[Result]]:
 
 
 def versions(checks: Iterable[Result]) -> str:
-    """`v0-3, v7`; with several APIs, each with its name."""
+    """Format the versions as `v0-3, v7`, with API names if there are several."""
     by_api: dict[str, set[int]] = {}
     for check in checks:
         if check.api is not None and check.version is not None:
@@ -168,7 +164,7 @@ def versions(checks: Iterable[Result]) -> str:
 
 
 def spans(numbers: set[int]) -> str:
-    """{0, 1, 2, 7} is `v0-2, v7`."""
+    """Format {0, 1, 2, 7} as `v0-2, v7`."""
     found: list[list[int]] = []
     for number in sorted(numbers):
         if found and found[-1][1] == number - 1:

@@ -1,7 +1,4 @@
-"""The HTML page: the verdict, each problem with the request that shows it, and a table API x version x feature.
-
-Self-contained: its style is inside, there is no script and nothing is fetched. What a broker said is text in it.
-"""
+"""The HTML report. It is self-contained, has no scripts, and escapes all text from the broker."""
 
 from __future__ import annotations
 
@@ -23,22 +20,23 @@ from pykbroker_conformance.frame.report.results import (
     WHY_NOT,
     Result,
     Results,
+    label,
 )
 from pykbroker_conformance.frame.report.verdict import verdict
 from pykbroker_conformance.frame.report.wire_text import WireText, answer_text, request_text, telling
 
-MOST_PROBLEMS = 60  # that are shown with their requests
-MOST_EXCHANGES = 5  # of each
-MOST_LISTED = 200  # lines of a list
+MAX_PROBLEMS = 60  # Further problems are listed without their requests.
+MAX_EXCHANGES = 5
+MAX_LIST_ITEMS = 200
 
-# The first that a cell has gives its colour.
+# A cell takes the color of the first of these verdicts that it contains.
 COLOUR_ORDER = FAIL, KNOWN, PASS, NOT_OBSERVABLE, *WHY_NOT
 CLASSES = {verdict: verdict.replace(" ", "-") for verdict in VERDICTS}
 
 
 @dataclass(frozen=True)
 class Cell:
-    """Some checks, as one square: a colour, a number, and words for who points at it."""
+    """A table cell: CSS class, text and tooltip."""
 
     style: str
     text: str
@@ -47,7 +45,7 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """An API or a feature: a cell for each version, one for all."""
+    """An API or feature, with a cell per version and a total."""
 
     name: str
     cells: tuple[Cell, ...]
@@ -57,25 +55,24 @@ class Row:
 
 
 @dataclass(frozen=True)
-class Shown:
-    """The exchange that shows a failure. answer: None if it is missing, or too long; then there may be `words`."""
+class FailedExchange:
+    """The exchange that shows a failure. If `response` is missing or too large, `summary` may describe it."""
 
     request: WireText
-    answer: WireText | None
-    words: str
+    response: WireText | None
+    summary: str
     note: str
 
 
-def exchange_of(check: Result) -> Shown | None:
-    """None: nothing was sent, or it is too long for a report."""
+def exchange_of(check: Result) -> FailedExchange | None:
+    """Return None if nothing was sent or the request is too large for a report."""
     found = telling(check.exchanges)
     if found is None:
         return None
-    return Shown(request_text(found), answer_text(found), found["response"], found["note"])
+    return FailedExchange(request_text(found), answer_text(found), found["response"], found["note"])
 
 
 def page(results: Results) -> str:
-    """The page as text."""
     environment = Environment(
         loader=FileSystemLoader(Path(__file__).parent),
         autoescape=True,
@@ -98,20 +95,19 @@ def page(results: Results) -> str:
         broker=broker,
         verdict=verdict(results, name),
         areas={area: cell(found) for area, found in by_area(results).items()},
-        problems=found[:MOST_PROBLEMS],
-        further=found[MOST_PROBLEMS:],
+        problems=found[:MAX_PROBLEMS],
+        further=found[MAX_PROBLEMS:],
         exchange_of=exchange_of,
-        most_exchanges=MOST_EXCHANGES,
-        most_listed=MOST_LISTED,
+        max_exchanges=MAX_EXCHANGES,
+        max_list_items=MAX_LIST_ITEMS,
         versions=range(last + 1),
         apis=[row(name, found, last) for name, found in apis],
         others=_others([check for check in checks if check.api is None]),
-        unasked=[(verdict, _reasons(checks, verdict)) for verdict in WHY_NOT],
+        skipped=[(label(verdict), _reasons(checks, verdict)) for verdict in WHY_NOT],
     )
 
 
 def row(name: str, checks: list[Result], last_version: int) -> Row:
-    """An API with its features."""
     features = sorted({check.feature for check in checks})
     parts = {feature: [check for check in checks if check.feature == feature] for feature in features}
     inner = tuple(_row(feature, found, last_version) for feature, found in parts.items())
@@ -126,20 +122,22 @@ def _row(name: str, checks: list[Result], last_version: int) -> Row:
 
 
 def cell(checks: Iterable[Result]) -> Cell:
-    """The number is that of the checks that were asked; `2/9`: two of them failed."""
+    """Summarize checks as the number that ran, or as `2/9` if two of nine failed."""
     counts = Counter(check.verdict for check in checks)
     if not counts:
         return Cell("none", "", "")
     style = next(CLASSES[verdict] for verdict in COLOUR_ORDER if counts[verdict])
-    bad, asked = counts[FAIL] + counts[KNOWN], counts[FAIL] + counts[KNOWN] + counts[PASS]
-    text = f"{bad}/{asked}" if bad else str(asked or "")
+    failed, ran = counts[FAIL] + counts[KNOWN], counts[FAIL] + counts[KNOWN] + counts[PASS]
+    text = f"{failed}/{ran}" if failed else str(ran or "")
     return Cell(
-        style, text, ", ".join(f"{counts[verdict]} {verdict}" for verdict in VERDICTS if counts[verdict])
+        style,
+        text,
+        ", ".join(f"{counts[verdict]} {label(verdict)}" for verdict in VERDICTS if counts[verdict]),
     )
 
 
 def _others(checks: list[Result]) -> list[tuple[str, list[Row]]]:
-    """What belongs to no API: kind -> a row for each feature, without versions."""
+    """Return the checks without an API, as one row per feature for each kind."""
     kinds = sorted({check.kind for check in checks})
     return [
         (kind, list(row(kind, [check for check in checks if check.kind == kind], -1).features))
@@ -148,5 +146,4 @@ def _others(checks: list[Result]) -> list[tuple[str, list[Row]]]:
 
 
 def _reasons(checks: list[Result], verdict: str) -> list[tuple[str, int]]:
-    """Why checks were not asked, with how many each time; the most frequent first."""
     return Counter(check.reason for check in checks if check.verdict == verdict).most_common()

@@ -1,4 +1,4 @@
-"""Results as plain data, and what is counted of them."""
+"""The results of a run as plain data."""
 
 from __future__ import annotations
 
@@ -7,34 +7,45 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+# These values are part of the JSON report. People see them through `label`.
 PASS = "pass"
 FAIL = "fail"
-KNOWN = "known failure"  # listed in known_failures.txt: of pykbroker alone
+KNOWN = "known failure"
 NOT_SERVED = "not served"
 NOT_OBSERVABLE = "not observable"
 OTHER_LINE = "other line"
-NOT_ASKED = "not asked"  # of a broker that hangs: its time was up, see haste.py
-CLIENT_CANNOT = "client cannot"  # of a scenario: the library has no such thing
+NOT_ASKED = "not asked"
+CLIENT_CANNOT = "client cannot"
+
+LABELS = {
+    NOT_SERVED: "unsupported",
+    OTHER_LINE: "other Kafka version",
+    NOT_ASKED: "not run",
+    CLIENT_CANNOT: "client limitation",
+}
 
 WHY_NOT = {
-    NOT_SERVED: "of what the broker does not announce",
-    NOT_OBSERVABLE: "that take another setting of the broker, or option of this command (most often: {most})",
-    OTHER_LINE: "of what Apache Kafka does otherwise in the line that this broker follows",
-    CLIENT_CANNOT: "of what a client library cannot do",
-    NOT_ASKED: "for which there was no time",
+    NOT_SERVED: "for APIs or features that the broker does not advertise",
+    NOT_OBSERVABLE: "for lack of a broker setting or a command-line option (most often: {most})",
+    OTHER_LINE: "for another Kafka version",
+    CLIENT_CANNOT: "for features that a client library lacks",
+    NOT_ASKED: "because of a time limit",
 }
-"""Verdict of what was not asked -> what such checks are."""
+"""The verdicts of skipped checks, with the words that follow their count in the summary."""
 
-VERDICTS = PASS, FAIL, KNOWN, *WHY_NOT
-"""In the order of the columns."""
+VERDICTS = PASS, FAIL, KNOWN, *WHY_NOT  # In column order.
 
-NO_TOPIC = "a topic that the check needs cannot be made"
-"""How the reason of a check begins that did not come to its question."""
+NO_TOPIC = "cannot create the topic for the check"
+CANNOT_RESTART = "the suite cannot restart a broker given with --bootstrap"
+
+
+def label(verdict: str) -> str:
+    return LABELS.get(verdict, verdict)
 
 
 @dataclass
 class Result:
-    """One check: a case in one version of one API, or a scenario of a stock client."""
+    """The result of one check or client scenario. The field names are keys of the JSON report."""
 
     id: str
     kind: str
@@ -43,13 +54,13 @@ class Result:
     api: str | None = None
     key: int | None = None
     version: int | None = None
-    expected: str = ""  # the case's docstring
+    expected: str = ""  # The case's docstring.
     why: str = ""
     line: str | None = None
     differs: str | None = None
-    reason: str = ""  # what came instead, or why it was not asked
-    statement: str = ""  # the line of the case that failed
-    ended: str = ""  # how the broker ended meanwhile, if it did
+    reason: str = ""  # The failure message, or why the check was skipped.
+    statement: str = ""  # The source statement that failed.
+    ended: str = ""  # How the broker exited, if it did during the check.
     duration_s: float = 0.0
     exchanges: list[dict[str, Any]] = field(default_factory=list)
 
@@ -58,15 +69,15 @@ class Result:
 
 
 class Results:
-    """All checks of a run, by id. A check reports its set-up, its call and its tear-down; the worst counts."""
+    """All results of a run, by check ID. Of a check's setup, call and teardown, the worst result counts."""
 
     def __init__(self) -> None:
         self.checks: dict[str, Result] = {}
-        self.broker: dict[str, Any] = {}  # Subject.described()
-        self.date = ""  # of the run's beginning, UTC
+        self.broker: dict[str, Any] = {}  # Subject.description
+        self.date = ""  # The start of the run, in UTC.
         self.duration_s = 0.0
-        self.collected = 0  # checks that the run was to ask
-        self.ended_by = ""  # the check after which the broker was gone for good, if one was
+        self.collected = 0  # The number of planned checks.
+        self.ended_by = ""  # The check after which the broker stayed unreachable, if any.
 
     def add(self, result: Result) -> None:
         known = self.checks.get(result.id)
@@ -79,16 +90,16 @@ class Results:
         known.duration_s = duration_s
 
     def counts(self, of: list[Result] | None = None) -> dict[str, int]:
-        """Verdict -> number, for all or for these."""
+        """Count the verdicts of the given results, by default of all."""
         counted = Counter(result.verdict for result in (self.checks.values() if of is None else of))
         return {verdict: counted[verdict] for verdict in VERDICTS}
 
     def by_api(self) -> Iterator[tuple[str, list[Result]]]:
-        """(API, its checks) by key; what belongs to no API at the end, by kind."""
+        """Yield (API name, results) in API key order, and then the results without an API, by kind."""
         groups: dict[tuple[int, str], list[Result]] = {}
         for result in self.checks.values():
-            place = (999, f"({result.kind})") if result.api is None else (result.key or 0, result.api)
-            groups.setdefault(place, []).append(result)
+            key = (999, f"({result.kind})") if result.api is None else (result.key or 0, result.api)
+            groups.setdefault(key, []).append(result)
         for (_, name), results in sorted(groups.items()):
             yield name, results
 
@@ -96,15 +107,15 @@ class Results:
         return [result for result in self.checks.values() if result.verdict in (FAIL, KNOWN)]
 
     def summary_line(self) -> str:
-        """`1203 checks: 1100 pass, 3 fail, 80 not served, 20 not observable`."""
         counts = self.counts()
         shown = [
-            f"{count} {verdict}" for verdict, count in counts.items() if count or verdict in (PASS, FAIL)
+            f"{count} {label(verdict)}"
+            for verdict, count in counts.items()
+            if count or verdict in (PASS, FAIL)
         ]
         return f"{len(self.checks)} checks: {', '.join(shown)}"
 
     def table_lines(self) -> Iterator[str]:
-        """For the terminal: a line for each API."""
         for name, results in self.by_api():
-            shown = [f"{count} {verdict}" for verdict, count in self.counts(results).items() if count]
+            shown = [f"{count} {label(verdict)}" for verdict, count in self.counts(results).items() if count]
             yield f"{name:28} {', '.join(shown)}"

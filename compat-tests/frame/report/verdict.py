@@ -1,7 +1,4 @@
-"""What came of a run, as text for a terminal: three lines by area, then what is wrong.
-
-It quotes what the broker said: whoever prints it takes out what a terminal would obey.
-"""
+"""The terminal summary of a run. It quotes the broker, so the caller must remove control characters."""
 
 from __future__ import annotations
 
@@ -12,91 +9,88 @@ from pykbroker.machine.programs import quoted
 from pykbroker_conformance.frame.report.findings import ASKED, Problem, by_area, findings, problems, short
 from pykbroker_conformance.frame.report.results import FAIL, KNOWN, PASS, WHY_NOT, Results
 
-SAID = 200  # characters in a line
+MAX_LINE_CHARS = 200
 
 
 def verdict(results: Results, name: str) -> list[str]:
-    """Three lines: how much is right, where something is wrong, and what was not asked. One more if the run did not end."""
+    """Return three lines (totals, areas, skipped checks), after a notice if the run was aborted."""
     areas = {area: Counter(check.verdict for check in checks) for area, checks in by_area(results).items()}
     cases = sum(not finding.is_known for finding in findings(results))
     counts: Counter[str] = sum(areas.values(), Counter())
     asked, failed = sum(counts[each] for each in ASKED), counts[FAIL]
-    wrong = ", ".join(
+    failing = ", ".join(
         f"{area} ({found[FAIL]:,} of {sum(found[each] for each in ASKED):,})"
         for area, found in areas.items()
         if found[FAIL]
     )
-    right = ", ".join(area for area, found in areas.items() if found[PASS] and not found[FAIL])
-    wrongly = f"; {failed:,} fail, of {told_cases(cases)}" if failed else ""
-    known = f" {counts[KNOWN]:,} failures are known." if counts[KNOWN] else ""
-    left = results.collected - len(results.checks)
+    passing = ", ".join(area for area, found in areas.items() if found[PASS] and not found[FAIL])
+    failures = f"; {failed:,} failed, in {count_cases(cases)}" if failed else ""
+    known = f" Known failures: {counts[KNOWN]:,}." if counts[KNOWN] else ""
+    remaining = results.collected - len(results.checks)
     lines = (
-        [gone(results)]
+        [unreachable_notice(results)]
         if results.ended_by
-        else [f"Interrupted: {left:,} checks are left."]
-        if left > 0
+        else [f"Interrupted with {remaining:,} checks remaining."]
+        if remaining > 0
         else []
     )
     return [
         *lines,
-        f"{name} answers {counts[PASS]:,} of {asked:,} checks as Apache Kafka does{wrongly}.",
-        f"Wrong: {wrong or 'nothing'}. Right: {right or 'no area as a whole'}.{known}",
-        f"Not asked: {', '.join(not_asked(results)) or 'nothing'}.",
+        f"{name} matches Apache Kafka in {counts[PASS]:,} of {asked:,} checks{failures}.",
+        f"Failing areas: {failing or 'none'}. Passing areas: {passing or 'none'}.{known}",
+        f"Skipped: {'; '.join(skip_summaries(results)) or 'none'}.",
     ]
 
 
-def not_asked(results: Results) -> Iterator[str]:
-    """How many checks, for each reason."""
+def skip_summaries(results: Results) -> Iterator[str]:
     for verdict, why in WHY_NOT.items():
         reasons = Counter(check.reason for check in results.checks.values() if check.verdict == verdict)
         if reasons:
-            most = cut(reasons.most_common(1)[0][0])
+            most = shorten(reasons.most_common(1)[0][0])
             count = reasons.total()
             yield f"{count:,} check{'' if count == 1 else 's'} {why.format(most=most)}"
 
 
-def gone(results: Results) -> str:
+def unreachable_notice(results: Results) -> str:
     case = short(results.ended_by)
     name = case.rpartition("::")[2].partition("[")[0]
-    left = results.collected - len(results.checks)
+    remaining = results.collected - len(results.checks)
     return (
-        f"The broker is gone since {case}, and {left:,} checks are left. To go on: -k {quoted(f'not {name}')}, "
-        "or something that starts the broker again within 15 s."
+        f"The broker became unreachable after {case}, with {remaining:,} checks remaining. Skip that case with "
+        f"-k {quoted(f'not {name}')}, or have the broker restarted within 15 s."
     )
 
 
-def told_cases(count: int) -> str:
-    """`1 case`, `1,200 cases`."""
+def count_cases(count: int) -> str:
     return f"{count:,} case{'' if count == 1 else 's'}"
 
 
 def in_terminal(results: Results, name: str, shown: int, broker: str | None = None) -> str:
-    """The verdict, and so many problems. broker: shell words that say which; None: the name, which is HOST:PORT then."""
+    """Return the summary and the first `shown` problems. `broker` is the shell text that selects the broker."""
     broker = broker or quoted(name)
     new = [problem for problem in problems(results) if not problem.findings[0].is_known]
     parts = ["\n".join(verdict(results, name))]
     parts += [problem_lines(number, problem, broker) for number, problem in enumerate(new[:shown], 1)]
     if len(new) > shown:
-        parts.append(f"There is more, {len(new):,} problems in all: --output report.html tells of them.")
+        parts.append(f"Showing {shown} of {len(new):,} problems. Use --output report.html to see more.")
     return "\n\n".join(parts)
 
 
 def problem_lines(number: int, problem: Problem, broker: str) -> str:
-    """What it is about, what Kafka does, what came instead, whom it hits, and how to see it again."""
     first = problem.findings[0]
-    more = f", and {told_cases(len(problem.findings) - 1)} more" if problem.symptom else ""
+    more = f", and {count_cases(len(problem.findings) - 1)} more" if problem.symptom else ""
     rows = {
         "expected": first.example.expected,
-        "checked": first.checked,
-        "found": first.found,
-        "in": f"{first.where} ({len(first.failed)} of {first.asked} checks){more}",
-        "matters": first.hits,
+        "assertion": first.checked,
+        "actual": first.found,
+        "fails in": f"{first.where} ({len(first.failed)} of {first.asked} checks){more}",
+        "impact": first.hits,
     }
     lines = [f"{number}. {problem.title}"]
-    lines += [f"   {name:8} {cut(text)}" for name, text in rows.items() if text]
-    return "\n".join([*lines, f"   again    {first.command(broker)}"])
+    lines += [f"   {name:9} {shorten(text)}" for name, text in rows.items() if text]
+    return "\n".join([*lines, f"   rerun     {first.command(broker)}"])
 
 
-def cut(text: str) -> str:
+def shorten(text: str) -> str:
     line = " ".join(text.split())
-    return line if len(line) <= SAID else f"{line[:SAID]} ..."
+    return line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]} ..."

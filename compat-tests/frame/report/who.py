@@ -1,7 +1,4 @@
-"""Whom a failure hits: what clients and programs do with each request, so that a report says why it matters.
-
-The groups stand in the order in which a broker is needed: without the first there are no clients at all.
-"""
+"""The clients and tools that each API's failure affects. USERS is ordered by impact."""
 
 from __future__ import annotations
 
@@ -11,79 +8,73 @@ from pykbroker_conformance.frame.report.results import Result
 
 
 class Users(NamedTuple):
-    """apis: by their names in Kafka, with blanks between them. hit: who sends them and what for, as a sentence ends."""
+    """Space-separated API names, and the end of the sentence "... is sent by"."""
 
     apis: str
-    hit: str
+    senders: str
 
 
 USERS = [
-    Users("ApiVersions Metadata", "every client, before it does anything else."),
-    Users("Produce", "everybody who writes records."),
-    Users("Fetch", "everybody who reads records, and brokers that copy them."),
-    Users("ListOffsets", "consumers that begin at the start, the end or a time, and all that shows a lag."),
+    Users("ApiVersions Metadata", "every client, before any other request."),
+    Users("Produce", "every producer."),
+    Users("Fetch", "every consumer, and follower replicas."),
+    Users("ListOffsets", "consumers that seek to the start, the end or a timestamp, and lag monitors."),
     Users("FindCoordinator", "every consumer in a group, and every transactional producer."),
     Users(
         "JoinGroup SyncGroup Heartbeat LeaveGroup",
-        "every consumer in a group of the classic protocol, Kafka Connect, and schema registries.",
+        "every consumer in a classic group, Kafka Connect, and schema registries.",
     ),
-    Users(
-        "OffsetCommit OffsetFetch", "consumers that go on where their group was, and all that shows a lag."
-    ),
+    Users("OffsetCommit OffsetFetch", "consumers that resume from committed offsets, and lag monitors."),
     Users(
         "InitProducerId",
-        "every producer of the Java client since 3.0, and all others that are idempotent or transactional.",
+        "idempotent and transactional producers, which includes the default Java producer since 3.0.",
     ),
     Users(
         "AddPartitionsToTxn AddOffsetsToTxn TxnOffsetCommit EndTxn WriteTxnMarkers",
-        "whoever writes exactly once: Kafka Streams, Kafka Connect, Flink, transactional producers.",
+        "exactly-once applications: Kafka Streams, Kafka Connect, Flink and transactional producers.",
     ),
     Users("ConsumerGroupHeartbeat", "consumers with group.protocol=consumer (KIP-848)."),
-    Users("OffsetForLeaderEpoch", "consumers and followers, after another broker became the leader."),
-    Users("SaslHandshake SaslAuthenticate", "every client that logs in."),
-    Users(
-        "CreateTopics", "admin tools, Kafka Connect and Kafka Streams, which make the topics that they need."
-    ),
+    Users("OffsetForLeaderEpoch", "consumers and followers, after a leader change."),
+    Users("SaslHandshake SaslAuthenticate", "every client that authenticates with SASL."),
+    Users("CreateTopics", "admin tools, and by Kafka Connect and Kafka Streams for their internal topics."),
     Users(
         "DeleteTopics CreatePartitions DeleteRecords",
-        "admin tools; Kafka Streams deletes the records of its own topics.",
+        "admin tools. Kafka Streams also deletes records from its internal topics.",
     ),
     Users(
         "DescribeConfigs",
-        "consoles (kafbat UI, AKHQ, Redpanda Console) at their start, and Kafka Connect, which looks at its own topics.",
+        "web consoles (kafbat UI, AKHQ, Redpanda Console) at startup, and by Kafka Connect for its internal topics.",
     ),
-    Users(
-        "IncrementalAlterConfigs AlterConfigs", "admin tools, consoles and Terraform, which change settings."
-    ),
+    Users("IncrementalAlterConfigs AlterConfigs", "admin tools, web consoles and Terraform."),
     Users(
         "DescribeGroups ListGroups ConsumerGroupDescribe",
-        "lag exporters, consoles, and everybody who lists groups.",
+        "lag exporters, web consoles and admin tools.",
     ),
-    Users("DescribeLogDirs", "AKHQ's list of topics, and the sizes in consoles."),
-    Users("DeleteGroups OffsetDelete", "admin tools that tidy groups up."),
-    Users("DescribeCluster", "Java's admin client, and so AKHQ and kafbat UI, at its start."),
-    Users("DescribeTopicPartitions", "Java's admin client, which describes topics with it."),
+    Users("DescribeLogDirs", "AKHQ to list topics, and by web consoles to show sizes."),
+    Users("DeleteGroups OffsetDelete", "admin tools that clean up groups."),
+    Users("DescribeCluster", "the Java admin client, and therefore by AKHQ and kafbat UI at startup."),
+    Users("DescribeTopicPartitions", "the Java admin client, to describe topics."),
     Users(
         "DescribeAcls CreateAcls DeleteAcls",
-        "whoever looks after access control; consoles ask whether there is any.",
+        "tools that manage ACLs, and by web consoles to detect whether ACLs are enabled.",
     ),
     Users(
         "DescribeUserScramCredentials AlterUserScramCredentials DescribeClientQuotas AlterClientQuotas",
-        "whoever looks after users and quotas.",
+        "tools that manage users and quotas.",
     ),
     Users(
         "CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken",
-        "workers that log in with a token instead of a password.",
+        "workers that authenticate with delegation tokens.",
     ),
     Users(
         "AlterPartitionReassignments ListPartitionReassignments ElectLeaders AlterReplicaLogDirs",
-        "whoever spreads partitions over brokers: Cruise Control, kafka-reassign-partitions, topicctl.",
+        "tools that balance partitions: Cruise Control, kafka-reassign-partitions and topicctl.",
     ),
     Users(
         "DescribeProducers DescribeTransactions ListTransactions",
-        "whoever looks for a transaction that hangs.",
+        "tools that look for hanging transactions.",
     ),
-    Users("DescribeQuorum UpdateFeatures", "whoever upgrades a cluster or looks at its controllers."),
+    Users("DescribeQuorum UpdateFeatures", "tools that upgrade a cluster or inspect its controllers."),
     Users(
         "GetTelemetrySubscriptions PushTelemetry ListConfigResources ListClientMetricsResources",
         "clients that report their metrics (KIP-714).",
@@ -106,35 +97,35 @@ USERS = [
     ),
     Users(
         "AddRaftVoter RemoveRaftVoter UpdateRaftVoter UnregisterBroker UnregisterController",
-        "whoever adds and removes brokers and controllers.",
+        "tools that add and remove brokers and controllers.",
     ),
 ]
-PLACES = {api: place for place, users in enumerate(USERS) for api in users.apis.split()}
+PLACES = {api: index for index, users in enumerate(USERS) for api in users.apis.split()}
 
-TOOLS = "/tools/"  # the folder of cases about programs; their feature is the program's name
-SCHEMA = "A client that gets such an answer cannot read it, and gives up."
-HOSTILE = "No client that works as it should; but whoever sends broken bytes must not hold up others, or end the broker."
-SCENARIO = "Users of this client library, with what they do every day."
+TOOLS = "/tools/"  # A case in this directory has a tool's name as its feature.
+SCHEMA = "Clients cannot parse such a response."
+HOSTILE = (
+    "Correct clients are not affected, but malformed input must not block other clients or crash the broker."
+)
+SCENARIO = "Affects everyday use of this client library."
 
 
 def who_is_hit(check: Result) -> str:
-    """Why a failure matters, in a sentence or two; empty for what is about no request in particular."""
+    """Describe the impact of a failure, or return "" if the check has no API."""
     if check.kind == "hostile":
         return HOSTILE
     if check.kind == "client":
         return SCENARIO
     if TOOLS in check.id:
-        return f"Users of {check.feature}."
-    place = PLACES.get(check.api or "")
-    if place is None:
+        return f"Affects users of {check.feature}."
+    index = PLACES.get(check.api or "")
+    if index is None:
         return ""
-    return f"{SCHEMA if check.kind == 'schema' else ''} {check.api} is sent by {USERS[place].hit}".strip()
+    return f"{SCHEMA if check.kind == 'schema' else ''} {check.api} is sent by {USERS[index].senders}".strip()
 
 
 def rank(check: Result) -> tuple[int, int]:
-    """The lower, the more it matters: what users of libraries and programs run into, answers that cannot be read, then all
-    else by who sends the request.
-    """
+    """Return a sort key for impact: client scenarios, tools, schema, behavior and hostile input, each by API."""
     kinds = {"client": 0, "schema": 2, "hostile": 4}
     kind = 1 if TOOLS in check.id else kinds.get(check.kind, 3)
     return kind, PLACES.get(check.api or "", len(USERS))

@@ -1,4 +1,4 @@
-"""The request that shows a failure, and its answer: as bytes, and as `python -m wire` prints them."""
+"""A failing request and its response, formatted as `python -m wire decode` prints them."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from wire.catalog import apis
 from wire.tool.decoding import Decoded, decode_request, decode_response
 from wire.tool.table import error_lines, lines_of
 
-LINES = 80  # of one message that a report shows
+MAX_LINES = 80
 
 
 @dataclass(frozen=True)
 class WireText:
-    """hex: all bytes. arguments: of `python -m wire decode`, before them. text: what it prints, cut if it is long."""
+    """A message in hex, the options that `python -m wire decode` needs for it, and that command's output."""
 
     hex: str
     arguments: str
@@ -28,7 +28,7 @@ class WireText:
 
 
 def telling(exchanges: Iterable[dict[str, Any]]) -> dict[str, Any] | None:
-    """The exchange that a trace has kept whole."""
+    """Return the exchange whose full bytes the trace kept."""
     return next((exchange for exchange in exchanges if exchange.get("sent")), None)
 
 
@@ -38,7 +38,7 @@ def request_text(exchange: dict[str, Any]) -> WireText:
 
 
 def answer_text(exchange: dict[str, Any]) -> WireText | None:
-    """None: there is none, or nobody can tell what it is an answer to."""
+    """Return None if there is no response or the request's API key is unknown."""
     sent, received = bytes.fromhex(exchange["sent"]), exchange.get("received")
     known = apis().get(int.from_bytes(sent[4:6], "big", signed=True))
     if not received or known is None:
@@ -51,7 +51,7 @@ def answer_text(exchange: dict[str, Any]) -> WireText | None:
 
 def printed(decoded: Decoded) -> Iterator[str]:
     lines = lines_of(decoded)
-    yield from islice(lines, LINES)
+    yield from islice(lines, MAX_LINES)
     if next(lines, None) is not None:
         yield "..."
     if decoded.error:

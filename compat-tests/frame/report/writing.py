@@ -1,4 +1,4 @@
-"""Results into files."""
+"""Writers for the report files."""
 
 from __future__ import annotations
 
@@ -9,10 +9,7 @@ from pykbroker_conformance.frame.report.results import Results
 
 
 def write_json(results: Results, path: Path) -> None:
-    """{"broker": {...}, "date", "duration_s", "counts": {...}, "collected", "checks": [...]}; checks: see results.Result.
-
-    collected: how many checks the run was to ask; fewer came if it was ended.
-    """
+    """Write the JSON report. It has fewer "checks" than "collected" if the run was aborted."""
     data = {
         "date": results.date,
         "duration_s": round(results.duration_s, 1),
@@ -25,7 +22,6 @@ def write_json(results: Results, path: Path) -> None:
 
 
 def write_html(results: Results, path: Path) -> None:
-    """One self-contained page."""
     from pykbroker_conformance.frame.report.page import page
 
     path.write_text(page(results))

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The class path of Apache Avro 1.12.1, whose answers about schemas are those of Confluent's registry. -->
+<!-- The class path of Apache Avro 1.12.1, which Confluent's registry uses for schemas. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>pykbroker.reference</groupId>

@@ -1,1 +1,1 @@
-"""Planted bugs: how well the suite finds what is wrong. See README.md."""
+"""Mutation testing of the conformance suite. See README.md."""

@@ -1,7 +1,6 @@
-"""A planted bug: a few edits of the broker's text, applied to a copy of its packages.
+"""Mutants: small edits that introduce a bug into a copy of the broker's packages.
 
-The copy is what the broker under test runs from; the suite itself, the installed packages and the repository stay
-as they are, and nothing in them knows of bugs.
+Only the broker under test runs from the copy. The suite, the installed packages and the repository stay unchanged.
 """
 
 from __future__ import annotations
@@ -15,12 +14,12 @@ PACKAGES = ("pykbroker", "wire", "zk")
 
 
 class DoesNotApply(Exception):
-    """The broker's text has moved on; the edit has to follow it."""
+    """An edit no longer matches the broker's source and must be updated."""
 
 
 @dataclass(frozen=True)
 class Edit:
-    """file: path below the root. find: text that stands there exactly once."""
+    """A text replacement. `file` is relative to the repository root, and must contain `find` exactly once."""
 
     file: str
     find: str
@@ -29,11 +28,13 @@ class Edit:
 
 @dataclass(frozen=True)
 class Bug:
-    """One bug.
+    """A deliberate bug.
 
-    apis: those through which it shows, by their names in Kafka; their cases are asked first. says: what a user would see.
-    stands_for: a public issue of a real broker that had this, or its like: `KAFKA-1234` or `owner/repository#12`.
-    blind: written without looking at the suite's cases.
+    Attributes:
+        apis: The Kafka APIs that expose the bug. Their cases run first.
+        symptom: What a user would see.
+        similar_issue: A similar issue of a real broker: `KAFKA-1234` or `owner/repository#12`.
+        blind: Whether the mutant was written without looking at the cases.
     """
 
     name: str
@@ -45,27 +46,23 @@ class Bug:
 
 
 def patched(bug: Bug, root: Path = ROOT) -> dict[str, str]:
-    """The new text of each file that the bug edits.
-
-    Raises: DoesNotApply.
-    """
+    """Return the new text of each edited file, or raise DoesNotApply."""
     texts: dict[str, str] = {}
     for edit in bug.edits:
         text = texts.get(edit.file) or (root / edit.file).read_text()
         count = text.count(edit.find)
         if count != 1:
-            raise DoesNotApply(f"{bug.name}: {edit.file} holds {count} times, not once: {edit.find!r}")
+            raise DoesNotApply(
+                f"{bug.name}: found {count} times in {edit.file}, expected once: {edit.find!r}"
+            )
         texts[edit.file] = text.replace(edit.find, edit.replace)
     return texts
 
 
 def plant(bug: Bug, into: Path) -> None:
-    """Copies the broker's packages to the folder `into` and puts the bug in.
-
-    Raises: DoesNotApply.
-    """
+    """Copy the broker's packages to `into` and apply the edits, or raise DoesNotApply."""
     texts = patched(bug)
     for package in PACKAGES:
-        shutil.copytree(ROOT / package, into / package)  # with what is compiled, which stays valid
+        shutil.copytree(ROOT / package, into / package)  # The copied bytecode stays valid.
     for file, text in texts.items():
         (into / file).write_text(text)

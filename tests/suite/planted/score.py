@@ -1,4 +1,4 @@
-"""The score on disk and as a table: of each bug the first result that it ever had, and the last."""
+"""The score file, which holds each mutant's first and last result, and its Markdown table."""
 
 from __future__ import annotations
 
@@ -17,35 +17,35 @@ FILE = HERE / "score.json"
 
 
 def read(path: Path) -> dict[str, dict[str, Any]]:
-    """Bug -> {"first": result, "last": result}; empty if there is no file yet."""
+    """Return {mutant: {"first": result, "last": result}}, which is empty if the file does not exist."""
     return json.loads(path.read_text())["bugs"] if path.exists() else {}
 
 
 def note(scores: dict[str, dict[str, Any]], bug: Bug, result: Result, run: dict[str, str]) -> None:
-    """Take one result in. run: what is to be known of the run (date, commit)."""
+    """Add a result. `run` holds the date and commit of the run."""
     entry = asdict(result) | run
     scores.setdefault(bug.name, {"first": entry})["last"] = entry
 
 
 def write(path: Path, scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> None:
-    """In the order of `bugs`; what is not among them any more goes."""
+    """Write the scores in the order of `bugs`, and drop those of other mutants."""
     kept = {bug.name: scores[bug.name] for bug in bugs if bug.name in scores}
     path.write_text(json.dumps({"bugs": kept}, indent=1) + "\n")
 
 
 def share(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug], which: str) -> str:
-    """`38 of 40 (95 %)` of the bugs that have a result. which: "first" or "last"."""
+    """Format the detection rate of the "first" or "last" results, such as `38 of 40 (95 %)`."""
     results = [scores[bug.name][which] for bug in bugs if bug.name in scores]
     found = sum(result["found_by"] is not None for result in results)
     return f"{found} of {len(results)} ({100 * found / len(results):.0f} %)" if results else "none scored"
 
 
 def table(scores: dict[str, dict[str, Any]], bugs: Sequence[Bug]) -> str:
-    """Markdown: the totals, and a row for each bug."""
+    """Return the totals and a row for each mutant, in Markdown."""
     lines = [
         f"First run: {share(scores, bugs, 'first')}. Last run: {share(scores, bugs, 'last')}.",
         "",
-        "| bug | what a user sees | stands for | blind | first run | found by (last run) |",
+        "| mutant | symptom | similar real bug | blind | first run | detected by (last run) |",
         "|---|---|---|---|---|---|",
     ]
     for bug in bugs:

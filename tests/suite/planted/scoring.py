@@ -1,9 +1,9 @@
-"""How a bug is scored: which case finds it, with at most two bugs for each case.
+"""The rules that decide which case detects a mutant.
 
-A case finds a bug when it passes on the broker as it is, fails on the broker with the bug, and fails there again when it
-is asked alone: what fails by chance finds nothing. A case that has found two bugs is not asked any more, so a suite cannot
-score with one case that breaks at everything. A bug that keeps the ordinary scenarios of clients from working is *plain*:
-any client would notice it, and it is no test of a suite.
+A case detects a mutant if it passes on the unmodified broker, fails on the mutant, and fails again when run alone,
+which excludes flaky failures. A case that has detected two mutants no longer runs, so one fragile case cannot earn the
+whole score. A mutant that breaks ordinary client scenarios is *plain*: any client would notice it, so it says nothing
+about the suite.
 """
 
 from __future__ import annotations
@@ -30,9 +30,12 @@ ORDINARY = (
 
 @dataclass(frozen=True)
 class Result:
-    """One bug's score. found_by: the check, None if none found it. asked: cases that were asked. plain: see above.
+    """A mutant's result. The field names are keys of score.json.
 
-    complete: False if time was over before all cases were asked.
+    Attributes:
+        found_by: The check that detected the mutant, if any.
+        asked: The number of cases that ran.
+        complete: False if the run timed out.
     """
 
     found_by: str | None
@@ -44,9 +47,12 @@ class Result:
 
 @dataclass
 class Scorer:
-    """Scores bugs, several at once in threads.
+    """A scorer of mutants, which several threads may share.
 
-    tests: the suite, as pytest takes it. without: cases that fail without any bug. timeout_s: for one bug. ask: `suite.run`.
+    Attributes:
+        tests: The pytest arguments that select the suite.
+        without: The cases that fail on the unmodified broker.
+        timeout_s: The time limit for one mutant.
     """
 
     work_dir: Path
@@ -59,7 +65,7 @@ class Scorer:
 
     @contextmanager
     def planted(self, bug: Bug) -> Iterator[tuple[Path, Path]]:
-        """(folder for what its runs leave, the packages with the bug), both gone at the end. Raises: DoesNotApply."""
+        """Yield a temporary directory for the mutant's runs, and the directory of its packages."""
         folder = self.work_dir / bug.name
         try:
             plant(bug, folder / "source")
@@ -68,7 +74,6 @@ class Scorer:
             shutil.rmtree(folder, ignore_errors=True)
 
     def score(self, bug: Bug) -> Result:
-        """Raises: DoesNotApply, suite.Broken."""
         started = time.monotonic()
         with self.planted(bug) as (folder, source):
             plain = self.is_plain(folder, source)
@@ -76,17 +81,17 @@ class Scorer:
         return Result(found, asked, round(time.monotonic() - started, 1), complete, plain)
 
     def is_plain(self, folder: Path, source: Path) -> bool:
-        """Does the ordinary fail too."""
+        """Return whether the mutant breaks ordinary client scenarios."""
         return bool(self.ask(folder / "ordinary", ORDINARY, source=source, timeout_s=120).failed)
 
     def _search(self, bug: Bug, folder: Path, source: Path) -> tuple[str | None, int, bool]:
-        """(check that finds it, cases asked, whether all were asked)."""
-        by_chance: set[str] = set()
+        """Return the detecting check, the number of cases that ran, and whether the search finished in time."""
+        flaky: set[str] = set()
         asked: set[str] = set()
         deadline = time.monotonic() + self.timeout_s
         for number in range(1000):
-            without = self.without | by_chance | self._exhausted()
-            seen = self.ask(
+            without = self.without | flaky | self._exhausted()
+            outcomes = self.ask(
                 folder / f"run-{number}",
                 self.tests,
                 source=source,
@@ -95,23 +100,23 @@ class Scorer:
                 options=["-x"],
                 timeout_s=max(1.0, deadline - time.monotonic()),
             )
-            asked |= {case_name(check) for check in (*seen.passed, *seen.failed)}
-            if not seen.failed:
-                return None, len(asked), seen.complete
-            check = seen.failed[0]
+            asked |= {case_name(check) for check in (*outcomes.passed, *outcomes.failed)}
+            if not outcomes.failed:
+                return None, len(asked), outcomes.complete
+            check = outcomes.failed[0]
             again = self.ask(folder / f"again-{number}", [check], source=source, timeout_s=120)
             if not again.failed:
-                by_chance.add(case_name(check))
+                flaky.add(case_name(check))
             elif self._take(case_name(check)):
                 return check, len(asked), True
-        raise AssertionError("more cases fail by chance than there can be")
+        raise AssertionError("too many flaky cases")
 
     def _exhausted(self) -> set[str]:
         with self._lock:
             return {case for case, count in self._used.items() if count >= BUGS_PER_CASE}
 
     def _take(self, case: str) -> bool:
-        """One more bug for this case; False if another bug was faster."""
+        """Count a mutant for this case. Return False if other threads have used up the case's limit."""
         with self._lock:
             if self._used[case] >= BUGS_PER_CASE:
                 return False

@@ -1,8 +1,8 @@
-"""The pytest side of a scoring run (`-p planted.selection`): which cases come first, which not at all, and what they gave.
+"""The pytest plugin of a scoring run, which orders and deselects cases and records their outcomes.
 
-Told by environment variables, read by nothing else: PLANTED_FIRST, names of APIs with commas; PLANTED_WITHOUT, a file with
-a case a line that is not asked; PLANTED_RESULTS, a file for the outcomes, a JSON object a line: check, outcome ("passed"
-or "failed"). A check is a test with its parameters, a case is all checks of one function, in whatever versions.
+It reads three environment variables. PLANTED_FIRST lists the APIs whose cases run first, separated by commas.
+PLANTED_WITHOUT names a file with one excluded case per line. PLANTED_RESULTS names the output file, which gets one JSON
+object per line, with `check` and `outcome` ("passed" or "failed").
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ FIRST, WITHOUT, RESULTS = "PLANTED_FIRST", "PLANTED_WITHOUT", "PLANTED_RESULTS"
 
 
 def case_name(node_id: str) -> str:
-    """`path::test_what` of `path::test_what[v3]`."""
+    """Strip the parameters from a check's ID: `path::test_x[v3]` becomes `path::test_x`."""
     return node_id.split("[", 1)[0]
 
 
 def distance(item: pytest.Item, apis: frozenset[str]) -> int:
-    """How far a test is from these APIs: 0 about one of them, 1 sends one, 2 any other case, 3 a scenario of clients."""
+    """Return 0 for a case that tests one of these APIs, 1 if it sends one, 2 for other cases and 3 for scenarios."""
     from pykbroker_conformance.frame.cases import (
         api_name,
-    )  # not earlier: the conftest has its asserts rewritten first
+    )  # Imported late, so that conftest.py can register assertion rewriting first.
     from pykbroker_conformance.frame.plugin import case_of
 
     case = case_of(item)
@@ -50,7 +50,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 class Recorder:
-    """Writes each outcome as it is known, so that a run that is cut short has told what it saw."""
+    """A plugin that writes each outcome immediately, so that an interrupted run keeps its results."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -66,6 +66,6 @@ class Recorder:
 
 def pytest_configure(config: pytest.Config) -> None:
     path = os.environ.get(RESULTS)
-    # With xdist, its controller sees the reports of all workers.
+    # The xdist controller receives the reports of all workers.
     if path and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Recorder(Path(path)), "planted-recorder")

@@ -1,4 +1,4 @@
-"""Runs of the suite against a broker with a bug, each a pytest process of its own."""
+"""Runs of the suite against a mutant, each in its own pytest process."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from pykbroker_conformance.harness.process import SOURCE
 from tests.suite.planted.bug import ROOT
 from tests.suite.planted.selection import FIRST, RESULTS, WITHOUT
 
-STOP_S = 30
-NOTHING_RAN = 5  # pytest's exit code when no test is left
+STOP_TIMEOUT_S = 30
+NO_TESTS_COLLECTED = 5  # pytest's exit code if no test was selected.
 
 
 class Outcomes(NamedTuple):
-    """passed, failed: checks in the order of their ends; a check may be in both. complete: the run came to its end.
+    """The checks of a run in order of completion, whether it finished, and pytest's output.
 
-    text: what pytest printed, for people.
+    A check can be in both `passed` and `failed`.
     """
 
     passed: tuple[str, ...]
@@ -32,7 +32,7 @@ class Outcomes(NamedTuple):
 
 
 class Broken(Exception):
-    """pytest itself did not work; the text says how."""
+    """pytest itself failed. The message is its output."""
 
 
 def run(
@@ -45,19 +45,23 @@ def run(
     options: Sequence[str] = (),
     timeout_s: float,
 ) -> Outcomes:
-    """Asks the broker whose packages are in `source` (None: the installed one).
+    """Run the suite against the packages in `source`, or the installed ones if it is None.
 
-    tests: files, folders or checks, as pytest takes them. first: APIs whose cases come first. without: cases that are left
-    out. A run that takes longer than `timeout_s` is interrupted, and what it saw until then counts.
+    Args:
+        tests: Files, directories or check IDs for pytest.
+        first: The APIs whose cases run first.
+        without: The cases to exclude.
+        timeout_s: The time after which the run is interrupted. Its results so far still count.
 
-    Raises: Broken.
+    Raises:
+        Broken: pytest itself failed.
     """
     work_dir.mkdir(parents=True)
-    results, left_out = work_dir / "results.jsonl", work_dir / "without"
-    left_out.write_text("\n".join(sorted(without)))
+    results, excluded = work_dir / "results.jsonl", work_dir / "without"
+    excluded.write_text("\n".join(sorted(without)))
     environ = os.environ | {
         FIRST: ",".join(first),
-        WITHOUT: str(left_out),
+        WITHOUT: str(excluded),
         RESULTS: str(results),
     }
     environ.pop(SOURCE, None)
@@ -76,32 +80,32 @@ def run(
     command += [f"--basetemp={work_dir / 'tmp'}", "-p", "no:cacheprovider", *tests]
     with open(work_dir / "pytest.log", "wb") as log:
         process = subprocess.Popen(command, cwd=ROOT, env=environ, stdout=log, stderr=log)
-        complete = end(process, timeout_s)
+        complete = wait_or_interrupt(process, timeout_s)
     text = (work_dir / "pytest.log").read_text(errors="replace")
-    if process.returncode not in (0, 1, 2, NOTHING_RAN):
+    if process.returncode not in (0, 1, 2, NO_TESTS_COLLECTED):
         raise Broken(text)
     lines = [json.loads(line) for line in results.read_text().splitlines()] if results.exists() else []
     if not lines and process.returncode == 2 and complete:
-        raise Broken(text)  # an error while the tests were collected
+        raise Broken(text)  # Collection failed.
     passed = tuple(line["check"] for line in lines if line["outcome"] == "passed")
     failed = tuple(line["check"] for line in lines if line["outcome"] == "failed")
     return Outcomes(passed, failed, complete, text)
 
 
-def end(process: subprocess.Popen[bytes], timeout_s: float) -> bool:
-    """Waits for the end; False if it had to be interrupted. pytest stops its broker when it is interrupted."""
+def wait_or_interrupt(process: subprocess.Popen[bytes], timeout_s: float) -> bool:
+    """Wait for pytest, and return False if it had to be interrupted. It then stops its broker."""
     try:
         process.wait(timeout_s)
         return True
     except subprocess.TimeoutExpired:
         process.send_signal(signal.SIGINT)
         try:
-            process.wait(STOP_S)
+            process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
         return False
     except BaseException:
         process.send_signal(signal.SIGINT)
-        process.wait(STOP_S)
+        process.wait(STOP_TIMEOUT_S)
         raise

@@ -7,12 +7,12 @@ import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.Materialized;
 
 /**
- * Counts the words of topic "lines" into topic "counts" exactly once, until it is killed: BOOTSTRAP STATE_DIR [PROTOCOL PREFIX].
+ * Counts the words of topic "lines" into topic "counts" exactly once. Arguments: BOOTSTRAP STATE_DIR [PROTOCOL PREFIX].
  *
- * <p>PROTOCOL: of the group, "classic" or "streams". PREFIX: of the names of both topics, and of the application.
+ * <p>PROTOCOL is the group protocol, "classic" or "streams". PREFIX applies to both topics and the application ID.
  *
- * <p>Without a cache each word leads to one record (word, its count as text), so that a reader sees every step. An error that
- * Streams does not get over by itself ends the program with 1.
+ * <p>Caching is off, so each word yields one record (word, count as text). An error from which Streams cannot recover
+ * exits with code 1.
  */
 public class WordCount {
     public static void main(String[] arguments) {
@@ -24,7 +24,7 @@ public class WordCount {
         settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, arguments[0]);
         settings.put(StreamsConfig.STATE_DIR_CONFIG, arguments[1]);
         settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, StreamsConfig.EXACTLY_ONCE_V2);
-        settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 1000); // long enough to be met in a transaction
+        settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 1000); // Long enough for a test to hit an open transaction.
         settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);

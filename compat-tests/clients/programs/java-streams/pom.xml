@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Streams with RocksDB, which the Java client beside it does without, and a plain logger. -->
+<!-- Kafka Streams, with RocksDB, and a simple logger. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>pykbroker.clients</groupId>

@@ -34,7 +34,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.utils.AppInfoParser;
 
-/** The Java client (kafka-clients) behind the line protocol of drivers/program.py. */
+/** The kafka-clients program; see drivers/program.py. */
 public final class Client implements Protocol.Verbs {
     private static final Duration POLL = Duration.ofMillis(100);
 
@@ -58,10 +58,10 @@ public final class Client implements Protocol.Verbs {
         }
     }
 
-    /** A producer, and the acknowledgements that it waits for. */
+    /** A producer and its pending acknowledgements. */
     private record Sender(KafkaProducer<byte[], byte[]> producer, List<Future<RecordMetadata>> sent) {}
 
-    // --- what goes in and comes out
+    // --- JSON conversion
 
     private static byte[] bytes(JsonNode text) {
         return text.isNull() ? null : Base64.getDecoder().decode(text.asText());
@@ -97,7 +97,7 @@ public final class Client implements Protocol.Verbs {
         return record;
     }
 
-    /** A map by partition, as the client wants it. */
+    /** Converts a JSON map by partition to the client's form. */
     private static <T> Map<TopicPartition, T> places(JsonNode command, String field, BiFunction<Integer, Long, T> make) {
         Map<TopicPartition, T> places = new HashMap<>();
         command.get(field).fields().forEachRemaining(entry -> {

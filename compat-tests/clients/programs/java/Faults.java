@@ -13,8 +13,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The scenario of test_faults.py, on a broker of its own: an order arrives once, though the leader moves away and the broker is
- * killed.
+ * The scenario of test_faults.py, on its own broker: an order arrives exactly once despite a leader change and a broker
+ * crash.
  */
 public final class Faults {
     private static final HttpClient HTTP = HttpClient.newHttpClient();
@@ -49,7 +49,7 @@ public final class Faults {
         ask("DELETE", "", "");
     }
 
-    /** Of the text fields of a JSON object; a test that has a library for JSON uses that. */
+    /** Reads a string field of a JSON object. A real test would use a JSON library. */
     private static String field(String json, String name) {
         return json.replaceAll("(?s).*\"" + name + "\": \"([^\"]*)\".*", "$1");
     }

@@ -18,8 +18,8 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.RebalanceInProgressException;
 
 /**
- * A group member's ordinary loop: poll, commit, and only then tell of the records. What was polled but not committed when
- * its partition goes is forgotten; the next owner reads it again.
+ * A group member's loop: poll, commit, and only then report the records. Uncommitted records of a revoked partition
+ * are dropped, and the next owner reads them again.
  */
 final class Membership implements ConsumerRebalanceListener {
     private static final Duration POLL = Duration.ofMillis(50);

@@ -9,7 +9,7 @@ import java.util.Map;
 import org.apache.kafka.common.errors.ApiException;
 import org.apache.kafka.common.protocol.Errors;
 
-/** One JSON object a line in, one answer a line out: see drivers/program.py. */
+/** The JSON line protocol of drivers/program.py. */
 final class Protocol {
     interface Verbs {
         Object answer(String verb, JsonNode command) throws Exception;
@@ -48,7 +48,7 @@ final class Protocol {
         while (!(cause instanceof ApiException) && cause.getCause() != null) {
             cause = cause.getCause();
         }
-        // Some of the client's own errors are ApiExceptions too: they have no code.
+        // Some client-side errors are also ApiExceptions, but have no error code.
         int code = cause instanceof ApiException ? Errors.forException(cause).code() : -1;
         out.println(MAPPER.writeValueAsString(Map.of("error", code, "text", cause.toString())));
     }

@@ -1,5 +1,5 @@
-// The scenario of test_faults.py, on a broker of its own: an order arrives once, though the leader moves away and the broker is
-// killed.
+// The scenario of test_faults.py, on its own broker: an order arrives exactly once despite a leader change and a broker
+// crash.
 import kafkajs from 'kafkajs'
 
 let control = process.argv[2]

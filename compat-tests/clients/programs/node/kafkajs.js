@@ -1,4 +1,4 @@
-// KafkaJS behind the line protocol of drivers/program.py.
+// The KafkaJS client program; see drivers/program.py.
 import { randomUUID } from 'node:crypto'
 
 import { Zstd } from '@hpcc-js/wasm-zstd'
@@ -19,7 +19,7 @@ const CODECS = {
   lz4: CompressionTypes.LZ4,
   zstd: CompressionTypes.ZSTD
 }
-// KafkaJS sends what it is given in one request: so much at a time, below the broker's message.max.bytes.
+// Each send is one request, so chunks must stay below the broker's message.max.bytes.
 const CHUNK_BYTES = 200_000
 
 const about = {
@@ -28,7 +28,7 @@ const about = {
   assignors: ['roundrobin'],
   cannot: {
     'static members': 'KafkaJS has no group.instance.id',
-    fencing: 'KafkaJS asks for its transactional producer id when the first transaction begins, not before'
+    fencing: 'KafkaJS requests its producer ID only when the first transaction begins'
   }
 }
 
@@ -59,7 +59,7 @@ function codeOf(error) {
 
 const producers = []
 
-/** The library's partitioner, which also tells which partition it was. */
+/** Wraps the library's partitioner to record the chosen partition. */
 function createPartitioner() {
   const choose = Partitioners.DefaultPartitioner()
   return given => (given.message.chosen = choose(given))
@@ -75,7 +75,7 @@ async function openProducer({ acks, codec, idempotent, transactional_id }) {
   return producers.length - 1
 }
 
-/** KafkaJS has no queue: messages wait here until flush hands them over. */
+/** KafkaJS has no queue, so messages are buffered here until flush. */
 async function send({ producer, topic, message }) {
   const headers = {}
   for (const [name, value] of message.headers) headers[name] = [...(headers[name] ?? []), bytes(value)]
@@ -157,7 +157,7 @@ function shown(partition, message) {
   }
 }
 
-/** KafkaJS reads only as a group member: a group of its own, whose offsets are where to start. */
+/** KafkaJS consumes only in a group, so this commits the start offsets to a new group. */
 async function read({ topic, starts, count, timeout_ms, partition_bytes, committed_only }) {
   const groupId = `read-${randomUUID()}`
   await withAdmin(admin => admin.setOffsets({ groupId, topic, partitions: places(starts) }))
@@ -190,14 +190,14 @@ async function member({ group, topic }) {
     heartbeatInterval: 200,
     metadataMaxAge: 2000,
     maxWaitTimeInMs: 50,
-    // KafkaJS tries so many times, so many times over, before it gives up; only then does it look for another coordinator
+    // KafkaJS multiplies these retries, and looks for another coordinator only after it has used them all.
     retry: { retries: 5 }
   })
   consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => write({ holds: payload.memberAssignment[topic] ?? [] }))
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })
   const eachBatch = async ({ batch }) => {
-    // A commit that fails makes KafkaJS join again and read on from what is committed.
+    // After a failed commit, KafkaJS rejoins and resumes from the committed offsets.
     const offset = String(Number(batch.lastOffset()) + 1)
     await consumer.commitOffsets([{ topic, partition: batch.partition, offset }])
     write({ taken: batch.messages.map(message => shown(batch.partition, message)) })
@@ -235,7 +235,7 @@ const administration = {
     for (const [partition, ms] of Object.entries(times_ms)) {
       const is = row => row.partition === Number(partition)
       const { offset } = (await admin.fetchTopicOffsetsByTimestamp(topic, ms)).find(is)
-      found[partition] = offset === high.find(is).high ? null : Number(offset) // the end: there is none
+      found[partition] = offset === high.find(is).high ? null : Number(offset) // The end offset means that no record matches.
     }
     return found
   },
@@ -282,9 +282,9 @@ const administration = {
     await admin.alterConfigs({ validateOnly: false, resources: [resource] })
   },
   async delete_records(admin, { topic, before }) {
-    await lowWatermarks(admin, topic) // deleteTopicRecords wants the topic's metadata, and does not fetch it
+    await lowWatermarks(admin, topic) // deleteTopicRecords needs the topic's metadata, but does not fetch it.
     await admin.deleteTopicRecords({ topic, partitions: places(before) })
-    const low = await lowWatermarks(admin, topic) // the answer's own are not given
+    const low = await lowWatermarks(admin, topic) // KafkaJS does not return those of the response.
     return Object.fromEntries(Object.keys(before).map(partition => [partition, low[partition]]))
   },
   async groups(admin) {

@@ -1,4 +1,4 @@
-// @platformatic/kafka behind the line protocol of drivers/program.py.
+// The @platformatic/kafka client program; see drivers/program.py.
 import { randomUUID } from 'node:crypto'
 
 import {
@@ -16,7 +16,7 @@ import { bytes, leave, serve, text, write } from './protocol.js'
 
 const [EARLIEST, LATEST] = [-2n, -1n]
 const ACKS = { 0: 0, 1: 1, all: -1 }
-// A send is one request: so much at a time, below the broker's message.max.bytes.
+// Each send is one request, so chunks must stay below the broker's message.max.bytes.
 const CHUNK_BYTES = 200_000
 
 const about = {
@@ -24,13 +24,13 @@ const about = {
   codecs: ['none', 'gzip', 'snappy', 'lz4'],
   assignors: ['roundrobin'],
   cannot: {
-    send_offsets: '@platformatic/kafka commits offsets in a transaction only for its own group member',
-    fencing: '@platformatic/kafka asks for its producer id when the first transaction begins, not before',
-    'append time': "@platformatic/kafka reads the producer's timestamp whatever the batch's timestamp type says",
-    'snappy of others': '@platformatic/kafka reads snappy only without the frames that most libraries write',
-    'look without creating': '@platformatic/kafka tells an unknown topic by an error of its own, without the code',
-    'new partitions': '@platformatic/kafka does not join again when a topic grows',
-    'rebalance in the flow': '@platformatic/kafka hands out after a rebalance what it had fetched before it'
+    send_offsets: '@platformatic/kafka commits transactional offsets only as a group member',
+    fencing: '@platformatic/kafka requests its producer ID only when the first transaction begins',
+    'append time': '@platformatic/kafka ignores LogAppendTime',
+    'snappy of others': '@platformatic/kafka cannot read the framed snappy that most libraries write',
+    'look without creating': '@platformatic/kafka reports an unknown topic without an error code',
+    'new partitions': '@platformatic/kafka does not rejoin when partitions are added',
+    'rebalance in the flow': '@platformatic/kafka returns records fetched before a rebalance after it'
   }
 }
 
@@ -60,9 +60,9 @@ async function openProducer({ acks, codec, idempotent, transactional_id }) {
   return producers.length - 1
 }
 
-/** A send waits for its answer: messages wait here until flush hands them over. */
+/** A send waits for its response, so messages are buffered here until flush. */
 async function send({ producer, topic, message }) {
-  // Buffers as keys of the map: names may come again.
+  // Buffer keys allow repeated header names.
   const headers = new Map(message.headers.map(([name, value]) => [Buffer.from(name), bytes(value)]))
   const sent = { topic, headers }
   if (message.key !== null) sent.key = bytes(message.key)
@@ -186,7 +186,7 @@ async function member({ group, topic, instance_id }) {
       await consumer.commit({ offsets: [{ topic, partition, offset: offset + 1n, leaderEpoch: -1 }] })
       write({ taken: [shown(message)] })
     } catch (error) {
-      console.error(error) // the group moves on: the next owner reads it again
+      console.error(error) // The group is rebalancing, and the next owner reads the records again.
     }
     if (!isLeaving) stream.resume()
   })

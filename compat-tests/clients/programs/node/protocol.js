@@ -1,9 +1,9 @@
-// One JSON object a line in, one answer a line out: see drivers/program.py.
+// The JSON line protocol of drivers/program.py.
 import { createInterface } from 'node:readline'
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
 
-/** The broker refused, and the library tells that in another way than by an error with Kafka's code. */
+/** A broker error that the library reports without an exception that carries Kafka's error code. */
 export class Refused extends Error {
   constructor(code, text) {
     super(text)
@@ -23,11 +23,11 @@ async function read() {
   return done ? null : JSON.parse(value)
 }
 
-/** Settles when the member shall leave: by command, or at the end of the input. */
+/** Resolves on the leave command or at the end of the input. */
 export const leave = read
 
 /**
- * Answers commands until the input ends. codeOf tells Kafka's code of an error of the library, or -1.
+ * Handles commands until the input ends. codeOf maps a library error to Kafka's error code, or -1.
  */
 export async function serve(about, verbs, codeOf) {
   const all = { about: async () => about, ...verbs }
@@ -38,5 +38,5 @@ export async function serve(about, verbs, codeOf) {
       write({ error: codeOf(error), text: String(error.stack ?? error) })
     }
   }
-  process.exit(0) // whatever the library still holds open
+  process.exit(0) // The library may still have open handles.
 }

@@ -1,4 +1,4 @@
-"""The bugs, by the part of the broker that they are in."""
+"""The mutants, by area of the broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bugs of metadata, topics and configurations."""
+"""Mutants of metadata, topic administration and configs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ BUGS = (
     Bug(
         "empty-list-means-all-topics",
         apis=("Metadata",),
-        says="A client that asks for no topic at all gets the whole cluster's, in every version.",
+        says="An empty topic list in Metadata returns all topics, in every version.",
         blind=True,
         edits=(
             Edit(
@@ -25,7 +25,7 @@ BUGS = (
     Bug(
         "topics-appear-against-the-clients-wish",
         apis=("Metadata",),
-        says="Describing a topic that does not exist creates it, although the client forbids it.",
+        says="Metadata auto-creates a topic although the client disallows it.",
         stands_for="streamnative/kop#273",
         blind=True,
         edits=(Edit(METADATA, "if request.allow_auto_topic_creation:", "if True:"),),
@@ -33,7 +33,7 @@ BUGS = (
     Bug(
         "unknown-id-comes-back-as-zero",
         apis=("Metadata",),
-        says="A client that asks by topic id cannot tell which of its topics is the unknown one.",
+        says="An unknown topic ID is returned as zero, so the client cannot tell which topic is unknown.",
         blind=True,
         edits=(
             Edit(
@@ -46,7 +46,7 @@ BUGS = (
     Bug(
         "trial-of-a-topic-that-exists-succeeds",
         apis=("CreateTopics",),
-        says="CreateTopics with validate_only says nothing of a topic that is there already.",
+        says="CreateTopics with validate_only succeeds for an existing topic.",
         stands_for="redpanda-data/redpanda#7946",
         blind=True,
         edits=(
@@ -67,7 +67,7 @@ BUGS = (
     Bug(
         "a-topic-is-created-twice-at-once",
         apis=("CreateTopics",),
-        says="Instances of a program that start together and create the same topic get errors that say nothing.",
+        says="Clients that create the same topic concurrently get unspecific errors.",
         stands_for="KAFKA-7082",
         blind=True,
         edits=(
@@ -92,7 +92,7 @@ BUGS = (
     Bug(
         "names-that-collide-are-taken",
         apis=("CreateTopics",),
-        says="a.b and a_b may both exist, and their metrics are one.",
+        says="The topics a.b and a_b can both exist, and their metric names collide.",
         blind=True,
         edits=(
             Edit(
@@ -105,7 +105,7 @@ BUGS = (
     Bug(
         "list-operations-do-not-see-the-default",
         apis=("IncrementalAlterConfigs",),
-        says="Appending to a list that is not set on the topic loses the value that is in force.",
+        says="Appending to a list setting that the topic does not override drops the default value.",
         stands_for="KAFKA-9644",
         blind=True,
         edits=(
@@ -119,7 +119,7 @@ BUGS = (
     Bug(
         "settings-changed-at-once-are-lost",
         apis=("IncrementalAlterConfigs",),
-        says="Two people change different settings of a topic at the same time, and one of the changes is gone.",
+        says="When two clients change different settings of a topic concurrently, one change is lost.",
         blind=True,
         edits=(
             Edit(
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         "settings-without-a-type",
         apis=("DescribeConfigs",),
-        says="Tools cannot tell numbers from texts: the type of every setting is 0.",
+        says="DescribeConfigs reports type 0 for every setting, so tools cannot tell numbers from strings.",
         stands_for="redpanda-data/redpanda#4170",
         blind=True,
         edits=(
@@ -149,7 +149,7 @@ BUGS = (
     Bug(
         "own-value-passes-for-the-default",
         apis=("DescribeConfigs",),
-        says="A topic's own setting that equals the default is shown as DEFAULT_CONFIG, not as the topic's.",
+        says="A topic override that equals the default is reported as DEFAULT_CONFIG.",
         stands_for="redpanda-data/redpanda#18275",
         blind=True,
         edits=(

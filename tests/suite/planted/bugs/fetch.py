@@ -1,4 +1,4 @@
-"""Bugs on the way of records out of the log."""
+"""Mutants of the fetch path."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BUGS = (
     Bug(
         "large-batch-from-the-first-partition-only",
         apis=("Fetch",),
-        says="A consumer of several partitions never gets past a batch larger than max_bytes, unless it is in the first.",
+        says="A consumer is stuck at a batch larger than max_bytes, unless it is in the first requested partition.",
         stands_for="redpanda-data/redpanda#1532",
         blind=True,
         edits=(Edit(READING, "isolation, fetch_pass.byte_count", "isolation, len(responses)"),),
@@ -21,7 +21,7 @@ BUGS = (
     Bug(
         "only-the-first-partition-wakes",
         apis=("Fetch",),
-        says="A fetch that waits on several partitions sees records of all but the first only when max_wait_ms is over.",
+        says="A waiting fetch wakes up only for records in its first partition.",
         stands_for="KAFKA-14334",
         blind=True,
         edits=(
@@ -35,14 +35,14 @@ BUGS = (
     Bug(
         "min-bytes-must-be-exceeded",
         apis=("Fetch",),
-        says="A fetch that waits for exactly as many bytes as are then produced sleeps on until max_wait_ms.",
+        says="A fetch keeps waiting although exactly min_bytes are available.",
         blind=True,
         edits=(Edit(WAITERS, "if self._missing_bytes <= 0", "if self._missing_bytes < 0"),),
     ),
     Bug(
         "incremental-fetch-never-waits",
         apis=("Fetch",),
-        says="Idle consumers with a fetch session are answered at once and ask in a tight loop.",
+        says="Incremental fetches return immediately, so idle consumers poll in a tight loop.",
         stands_for="redpanda-data/redpanda#1115",
         blind=True,
         edits=(
@@ -56,7 +56,7 @@ BUGS = (
     Bug(
         "one-partition-forgotten-of-each-topic",
         apis=("Fetch",),
-        says="A consumer that gives several partitions of a topic up keeps getting the records of all but one of them.",
+        says="When a fetch session drops several partitions of a topic, only one of them is removed.",
         blind=True,
         edits=(
             Edit(SESSIONS, "for index in forgotten.partitions:", "for index in forgotten.partitions[:1]:"),
@@ -65,7 +65,7 @@ BUGS = (
     Bug(
         "new-log-start-is-omitted",
         apis=("Fetch", "DeleteRecords"),
-        says="After DeleteRecords a session's consumer is not told that the log starts later.",
+        says="After DeleteRecords, an incremental fetch omits the new log start offset.",
         blind=True,
         edits=(
             Edit(
@@ -78,7 +78,7 @@ BUGS = (
     Bug(
         "truncation-in-the-same-epoch-is-not-seen",
         apis=("Fetch",),
-        says="A reader beyond the end of its epoch gets OFFSET_OUT_OF_RANGE instead of the place where the logs part.",
+        says="A fetch past the end of its epoch gets OFFSET_OUT_OF_RANGE instead of the diverging epoch.",
         blind=True,
         edits=(
             Edit(
@@ -91,7 +91,7 @@ BUGS = (
     Bug(
         "one-past-the-end-is-in-range",
         apis=("Fetch",),
-        says="A consumer one offset beyond the end waits for records instead of being reset, and misses one for ever.",
+        says="A consumer one offset past the log end waits instead of being reset, and misses a record.",
         blind=True,
         edits=(
             Edit(
@@ -104,7 +104,7 @@ BUGS = (
     Bug(
         "leader-endpoint-tag-lost-in-v16",
         apis=("Fetch",),
-        says="A client with an old leader epoch is told the leader's id but not where it is.",
+        says="A client with a stale leader epoch receives the leader's ID but not its endpoint.",
         blind=True,
         edits=(Edit(FETCH, "if ctx.version >= 16 and respond_now:", "if ctx.version > 16 and respond_now:"),),
     ),

@@ -1,4 +1,4 @@
-"""Bugs of groups: members, rebalances, committed offsets."""
+"""Mutants of group membership, rebalances and committed offsets."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BUGS = (
     Bug(
         "a-member-is-its-connection",
         apis=("Heartbeat",),
-        says="A consumer whose connection was cut is a stranger when it is back, and its group rebalances.",
+        says="A consumer that reconnects is an unknown member, and its group rebalances.",
         blind=True,
         edits=(
             Edit(
@@ -40,7 +40,7 @@ BUGS = (
     Bug(
         "heartbeat-of-an-old-generation",
         apis=("Heartbeat",),
-        says="A member that missed a rebalance is told that all is well and goes on with partitions of somebody else.",
+        says="A heartbeat from an old generation succeeds, so the member keeps partitions that were reassigned.",
         blind=True,
         edits=(
             Edit(
@@ -53,7 +53,7 @@ BUGS = (
     Bug(
         "commit-of-an-old-generation",
         apis=("OffsetCommit",),
-        says="A member that missed a rebalance overwrites the offsets of who owns its partitions now.",
+        says="A member of an old generation overwrites the offsets of the partitions' new owner.",
         blind=True,
         edits=(
             Edit(
@@ -66,7 +66,7 @@ BUGS = (
     Bug(
         "no-commit-while-members-rejoin",
         apis=("OffsetCommit",),
-        says="Consumers that commit when their partitions are revoked get REBALANCE_IN_PROGRESS and read twice.",
+        says="Consumers that commit on revocation get REBALANCE_IN_PROGRESS and read records twice.",
         blind=True,
         edits=(
             Edit(
@@ -79,7 +79,7 @@ BUGS = (
     Bug(
         "committed-epoch-only-in-all",
         apis=("OffsetFetch",),
-        says="The leader epoch of a committed offset is told when all topics are asked for, not for a named one.",
+        says="OffsetFetch returns the committed leader epoch only when all topics are requested.",
         stands_for="redpanda-data/redpanda#9850",
         blind=True,
         edits=(
@@ -93,7 +93,7 @@ BUGS = (
     Bug(
         "committed-epoch-lost-at-restart",
         apis=("OffsetFetch", "OffsetCommit"),
-        says="After a restart committed offsets have no leader epoch any more.",
+        says="Committed offsets lose their leader epoch on restart.",
         stands_for="redpanda-data/redpanda#1181",
         blind=True,
         edits=(Edit(f"{GROUPS}/records.py", "OFFSET_VALUE = 3", "OFFSET_VALUE = 2"),),
@@ -101,7 +101,7 @@ BUGS = (
     Bug(
         "static-member-comes-back-unstored",
         apis=("JoinGroup", "Heartbeat"),
-        says="A static member that came back under a new id is a stranger after the broker's restart.",
+        says="A static member that rejoined with a new member ID is unknown after a broker restart.",
         stands_for="KAFKA-10284",
         blind=True,
         edits=(
@@ -115,7 +115,7 @@ BUGS = (
     Bug(
         "returning-leader-does-not-skip",
         apis=("JoinGroup",),
-        says="A static leader that came back is not told that it leads, and nobody watches for new partitions.",
+        says="A rejoining static leader is not reported as the leader, so no member watches for new partitions.",
         stands_for="KAFKA-13435",
         blind=True,
         edits=(Edit(JOIN, "can_skip = command.skips_assignment", "can_skip = False"),),
@@ -123,7 +123,7 @@ BUGS = (
     Bug(
         "stale-static-member-is-unknown",
         apis=("LeaveGroup",),
-        says="A static member whose place was taken is told UNKNOWN_MEMBER_ID, not that it is fenced, when it leaves.",
+        says="A replaced static member that leaves gets UNKNOWN_MEMBER_ID instead of FENCED_INSTANCE_ID.",
         stands_for="KAFKA-8225",
         blind=True,
         edits=(
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         "old-leave-always-succeeds",
         apis=("LeaveGroup",),
-        says="Until version 2 a member that nobody knows leaves without an error.",
+        says="Up to LeaveGroup v2, an unknown member leaves without an error.",
         blind=True,
         edits=(
             Edit(
@@ -150,7 +150,7 @@ BUGS = (
     Bug(
         "first-member-without-a-protocol-type",
         apis=("JoinGroup",),
-        says="A client without a protocol type gets into an empty group and keeps all others out of it.",
+        says="A client without a protocol type can join an empty group, and locks all others out.",
         stands_for="KAFKA-6005",
         blind=True,
         edits=(
@@ -164,7 +164,7 @@ BUGS = (
     Bug(
         "longest-session-is-refused",
         apis=("JoinGroup",),
-        says="A session timeout of exactly group.max.session.timeout.ms is INVALID_SESSION_TIMEOUT.",
+        says="A session timeout of exactly group.max.session.timeout.ms is rejected with INVALID_SESSION_TIMEOUT.",
         blind=True,
         edits=(
             Edit(
@@ -177,7 +177,7 @@ BUGS = (
     Bug(
         "described-by-the-first-protocol",
         apis=("DescribeGroups",),
-        says="A member's metadata is that of the protocol it likes most, not of the one the group uses.",
+        says="DescribeGroups returns the metadata of a member's preferred protocol instead of the group's.",
         blind=True,
         edits=(
             Edit(
@@ -190,7 +190,7 @@ BUGS = (
     Bug(
         "type-filter-is-ignored",
         apis=("ListGroups",),
-        says="Listing groups of one type lists those of all types.",
+        says="ListGroups ignores the type filter.",
         blind=True,
         edits=(
             Edit(
@@ -203,7 +203,7 @@ BUGS = (
     Bug(
         "deleted-group-keeps-its-offsets",
         apis=("DeleteGroups",),
-        says="A group made anew after it was deleted goes on where the old one stood.",
+        says="A deleted and recreated group resumes from its old offsets.",
         blind=True,
         edits=(
             Edit(

@@ -1,4 +1,4 @@
-"""Bugs of ListOffsets, OffsetForLeaderEpoch and DeleteRecords."""
+"""Mutants of ListOffsets, OffsetForLeaderEpoch and DeleteRecords."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ BUGS = (
     Bug(
         "time-finds-the-start-of-a-compressed-batch",
         apis=("ListOffsets",),
-        says="Seeking by time into a compressed batch begins with records that are older.",
+        says="Seeking by timestamp into a compressed batch returns older records.",
         stands_for="redpanda-data/redpanda#25769",
         blind=True,
         edits=(
@@ -27,7 +27,7 @@ BUGS = (
     Bug(
         "newest-record-is-the-last-of-a-compressed-batch",
         apis=("ListOffsets",),
-        says="-3 gives the last offset of the compressed batch that holds the greatest timestamp.",
+        says="MAX_TIMESTAMP (-3) returns the last offset of the compressed batch instead of the record's.",
         stands_for="KAFKA-16342",
         blind=True,
         edits=(
@@ -42,7 +42,7 @@ BUGS = (
     Bug(
         "end-without-its-epoch",
         apis=("ListOffsets",),
-        says="The end of the log is told without a leader epoch, and consumers that seek there cannot see truncation.",
+        says="The log end offset has no leader epoch, so consumers that seek there cannot detect truncation.",
         stands_for="KAFKA-7568",
         blind=True,
         edits=(
@@ -56,7 +56,7 @@ BUGS = (
     Bug(
         "future-epoch-has-an-end",
         apis=("OffsetForLeaderEpoch",),
-        says="An epoch that was never led is answered with the latest one instead of -1 and -1.",
+        says="A future epoch returns the latest epoch instead of -1 and -1.",
         stands_for="redpanda-data/redpanda#11864",
         blind=True,
         edits=(
@@ -70,7 +70,7 @@ BUGS = (
     Bug(
         "undefined-epoch-has-an-end",
         apis=("OffsetForLeaderEpoch",),
-        says="Epoch -1 is answered with the end of the log, to which a follower then truncates.",
+        says="Epoch -1 returns the log end offset, to which a follower then truncates.",
         stands_for="KAFKA-6857",
         blind=True,
         edits=(
@@ -84,7 +84,7 @@ BUGS = (
     Bug(
         "low-watermark-goes-back",
         apis=("DeleteRecords",),
-        says="Deleting records that are gone already is answered with the offset asked for, below the log's start.",
+        says="Deleting already deleted records returns a low watermark below the log start offset.",
         blind=True,
         edits=(
             Edit(

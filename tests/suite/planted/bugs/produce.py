@@ -1,4 +1,4 @@
-"""Bugs on the way of a record into the log."""
+"""Mutants of the produce path."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BUGS = (
     Bug(
         "four-batches-remembered",
         apis=("Produce",),
-        says="With five requests in flight, the oldest one sent again is refused with OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        says="With five requests in flight, a retry of the oldest is rejected with OUT_OF_ORDER_SEQUENCE_NUMBER.",
         stands_for="redpanda-data/redpanda#3038",
         blind=True,
         edits=(Edit(PRODUCERS, "REMEMBERED_BATCHES = 5", "REMEMBERED_BATCHES = 4"),),
@@ -21,7 +21,7 @@ BUGS = (
     Bug(
         "duplicate-gets-the-last-offset",
         apis=("Produce",),
-        says="A batch of several records sent again is answered with the offset of its last record, not its first.",
+        says="A retried batch is acknowledged with the offset of its last record instead of its first.",
         blind=True,
         edits=(
             Edit(
@@ -34,7 +34,7 @@ BUGS = (
     Bug(
         "a-producer-is-its-connection",
         apis=("Produce",),
-        says="A batch whose answer was lost with the connection is stored twice, since it comes again over another one.",
+        says="A batch that is retried on a new connection is stored twice.",
         blind=True,
         edits=(
             Edit(HANDLER, "ACKS_ALL = -1", "WROTE: dict[object, object] = {}\nACKS_ALL = -1"),
@@ -52,14 +52,14 @@ BUGS = (
     Bug(
         "new-epoch-takes-any-sequence",
         apis=("Produce",),
-        says="After an epoch bump a batch whose predecessors got lost is stored as if nothing were missing.",
+        says="After an epoch bump, a batch is accepted although earlier batches are missing.",
         blind=True,
         edits=(Edit(PRODUCERS, "if sequence != 0 and entry.epoch", "if sequence < 0 and entry.epoch"),),
     ),
     Bug(
         "restart-forgets-the-first-sequence",
         apis=("Produce",),
-        says="A batch of several records sent again after a clean restart is refused instead of recognised.",
+        says="After a clean restart, a retried batch of several records is rejected instead of deduplicated.",
         blind=True,
         edits=(
             Edit(
@@ -72,7 +72,7 @@ BUGS = (
     Bug(
         "append-time-is-not-told",
         apis=("Produce",),
-        says="On a LogAppendTime topic the answer has -1 for the time, and clients take their own for the record's.",
+        says="On a LogAppendTime topic, the response has timestamp -1, so clients report their own timestamp.",
         stands_for="redpanda-data/redpanda#29189",
         blind=True,
         edits=(
@@ -86,7 +86,7 @@ BUGS = (
     Bug(
         "concurrent-producers-are-told-the-same-offset",
         apis=("Produce",),
-        says="Of producers that write compressed batches at once, some are told the offset where another's records stand.",
+        says="Producers that write compressed batches concurrently sometimes receive each other's offsets.",
         blind=True,
         edits=(
             Edit(
@@ -106,7 +106,7 @@ BUGS = (
     Bug(
         "largest-batch-is-refused",
         apis=("Produce",),
-        says="A batch of exactly max.message.bytes is MESSAGE_TOO_LARGE.",
+        says="A batch of exactly max.message.bytes is rejected with MESSAGE_TOO_LARGE.",
         blind=True,
         edits=(
             Edit(
@@ -119,7 +119,7 @@ BUGS = (
     Bug(
         "keyless-record-is-corrupt",
         apis=("Produce",),
-        says="A record without a key for a compacted topic gets CORRUPT_MESSAGE, and the producer tries again for ever.",
+        says="A record without a key for a compacted topic gets CORRUPT_MESSAGE, so the producer retries forever.",
         stands_for="KAFKA-4808",
         blind=True,
         edits=(
@@ -133,7 +133,7 @@ BUGS = (
     Bug(
         "failed-acks-0-goes-unnoticed",
         apis=("Produce",),
-        says="A producer with acks=0 whose records are refused goes on for ever: its connection is not closed.",
+        says="The connection of an acks=0 producer stays open after its records are rejected.",
         blind=True,
         edits=(
             Edit(

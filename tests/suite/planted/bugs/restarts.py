@@ -1,4 +1,4 @@
-"""Bugs that nobody sees until the broker starts again."""
+"""Mutants that show only after a broker restart."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ BUGS = (
     Bug(
         "a-deleted-group-is-back-after-a-restart",
         apis=("DeleteGroups",),
-        says="A group that was deleted has its old offsets again, once the broker has started anew.",
+        says="A deleted group's offsets reappear after a restart.",
         stands_for="redpanda-data/redpanda#4900",
         blind=True,
         edits=(
@@ -22,7 +22,7 @@ BUGS = (
     Bug(
         "deleted-records-are-back-after-a-restart",
         apis=("DeleteRecords",),
-        says="What DeleteRecords took away is read again, once the broker has started anew.",
+        says="Records removed by DeleteRecords reappear after a restart.",
         blind=True,
         edits=(
             Edit(
@@ -35,7 +35,7 @@ BUGS = (
     Bug(
         "producer-ids-begin-anew-at-a-restart",
         apis=("InitProducerId",),
-        says="A new producer gets the id of an old one, and its first records are taken for repetitions and dropped.",
+        says="After a restart, producer IDs are reused, so a new producer's first records are dropped as duplicates.",
         blind=True,
         edits=(
             Edit(
@@ -48,7 +48,7 @@ BUGS = (
     Bug(
         "aborted-records-appear-after-a-restart",
         apis=("Fetch", "EndTxn"),
-        says="A reader of committed records gets what was aborted before the broker started anew.",
+        says="A read_committed consumer receives records that were aborted before a restart.",
         blind=True,
         edits=(
             Edit(
@@ -61,7 +61,7 @@ BUGS = (
     Bug(
         "an-open-transaction-loses-its-partitions-at-a-restart",
         apis=("EndTxn", "AddPartitionsToTxn"),
-        says="A transaction that was open during a restart is committed only where it wrote afterwards.",
+        says="A transaction that spans a restart commits only in the partitions that it wrote afterwards.",
         blind=True,
         edits=(
             Edit(

@@ -1,4 +1,4 @@
-"""Bugs of transactions: who may write, what is decided, what readers of committed records get."""
+"""Mutants of producer fencing, transaction outcomes and read_committed isolation."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ BUGS = (
     Bug(
         "aborted-transactions-ahead-are-not-told",
         apis=("Fetch",),
-        says="A reader of committed records gets aborted ones whose transaction began behind the offset that it asked for.",
+        says="A read_committed consumer receives aborted records if their transaction started after the fetch offset.",
         edits=(Edit(LOG, "entry.first_offset < upto_offset:", "entry.first_offset <= offset:"),),
     ),
     Bug(
         "the-old-producer-is-not-fenced",
         apis=("InitProducerId",),
-        says="Two producers with the same transactional id both write, and each ends the other's transactions.",
+        says="Two producers with the same transactional ID can both write, and end each other's transactions.",
         edits=(
             Edit(
                 MACHINE,
@@ -34,7 +34,7 @@ BUGS = (
     Bug(
         "an-abort-after-the-commit-succeeds",
         apis=("EndTxn",),
-        says="A producer that aborts what it has committed already is told that it did.",
+        says="Aborting an already committed transaction succeeds.",
         edits=(
             Edit(
                 FENCING,
@@ -46,13 +46,13 @@ BUGS = (
     Bug(
         "aborted-offsets-count",
         apis=("TxnOffsetCommit", "EndTxn"),
-        says="A group goes on behind records whose processing was aborted, and they are lost.",
+        says="Offsets of an aborted transaction take effect, so the group skips unprocessed records.",
         edits=(Edit(OFFSETS, "if committed:", "if committed or producer_id >= 0:"),),
     ),
     Bug(
         "a-transaction-begins-with-its-last-partition",
         apis=("AddPartitionsToTxn", "DescribeTransactions"),
-        says="Whoever looks for transactions that hang is told that they began when a partition was last added.",
+        says="A transaction's start time is reset whenever a partition is added, which hides hanging transactions.",
         edits=(
             Edit(
                 MACHINE,
@@ -64,7 +64,7 @@ BUGS = (
     Bug(
         "one-marker-for-several-partitions",
         apis=("EndTxn", "AddPartitionsToTxn"),
-        says="A transaction over several partitions ends in the first of them; readers of the others wait for ever.",
+        says="Only a transaction's first partition gets a marker, so consumers of the others wait forever.",
         edits=(
             Edit(
                 MACHINE,
@@ -76,7 +76,7 @@ BUGS = (
     Bug(
         "records-of-open-transactions-are-read",
         apis=("Fetch",),
-        says="A reader of committed records gets those of transactions that are not decided yet.",
+        says="A read_committed consumer receives records of open transactions.",
         edits=(
             Edit(
                 READING,
@@ -88,7 +88,7 @@ BUGS = (
     Bug(
         "the-committed-end-is-the-high-watermark",
         apis=("ListOffsets",),
-        says="A reader of committed records that seeks to the end skips the transaction that is open there.",
+        says="A read_committed consumer that seeks to the end skips an open transaction.",
         edits=(
             Edit(
                 READING,
@@ -100,7 +100,7 @@ BUGS = (
     Bug(
         "a-fenced-producer-goes-on",
         apis=("AddPartitionsToTxn", "AddOffsetsToTxn", "EndTxn"),
-        says="A producer whose transactional id was taken over adds partitions to, and ends, its successor's transaction.",
+        says="A fenced producer can add partitions to its successor's transaction, and end it.",
         edits=(
             Edit(
                 FENCING,
@@ -112,7 +112,7 @@ BUGS = (
     Bug(
         "a-late-batch-opens-a-transaction",
         apis=("Produce",),
-        says="A batch that comes behind the end of its transaction opens one that nobody ends, and readers wait for ever.",
+        says="A batch that arrives after its transaction has ended opens a hanging transaction.",
         edits=(
             Edit(
                 ADMISSION,
@@ -125,7 +125,7 @@ BUGS = (
     Bug(
         "a-timeout-fences-nobody",
         apis=("EndTxn", "AddPartitionsToTxn", "Produce"),
-        says="A producer whose transaction was aborted for its time goes on, and commits the second half of its work alone.",
+        says="After its transaction timed out, a producer continues and commits only the second half of its work.",
         edits=(
             Edit(
                 MACHINE,
@@ -137,7 +137,7 @@ BUGS = (
     Bug(
         "a-lost-answer-to-the-end-fences",
         apis=("EndTxn",),
-        says="A producer that asks again for its transaction's end, because the answer was lost, is told that it is fenced.",
+        says="A producer that retries EndTxn after a lost response is fenced.",
         edits=(
             Edit(
                 FENCING,
@@ -149,7 +149,7 @@ BUGS = (
     Bug(
         "offsets-under-way-pass-for-stable",
         apis=("OffsetFetch", "TxnOffsetCommit"),
-        says="The next owner of a partition begins where the last transaction did, and copies again what that one commits.",
+        says="OffsetFetch ignores pending transactional offsets, so the partition's next owner processes records again.",
         edits=(
             Edit(
                 OFFSETS,
@@ -162,7 +162,7 @@ BUGS = (
     Bug(
         "an-old-coordinator-ends-transactions",
         apis=("WriteTxnMarkers",),
-        says="A coordinator that was replaced, and does not know it yet, aborts what its successor is committing.",
+        says="A replaced coordinator can abort a transaction that its successor is committing.",
         edits=(
             Edit(
                 PRODUCERS,

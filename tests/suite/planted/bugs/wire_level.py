@@ -1,4 +1,4 @@
-"""Bugs of headers, versions and frames."""
+"""Mutants of headers, API versions and framing."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ BUGS = (
     Bug(
         "old-header-on-a-flexible-answer",
         apis=("OffsetForLeaderEpoch",),
-        says="Clients that use OffsetForLeaderEpoch version 4 cannot read the answer: its header has no tagged fields.",
+        says="The OffsetForLeaderEpoch v4 response header lacks tagged fields, so clients cannot parse it.",
         blind=True,
         edits=(Edit(BOUND_APIS, "and api.key != API_VERSIONS", "and api.key not in (API_VERSIONS, 23)"),),
     ),
     Bug(
         "tags-in-a-request-header-are-refused",
         apis=(),
-        says="A client that sends a tagged field in its request header, which may be ignored, is disconnected.",
+        says="A client that sends an unknown tagged field in a request header is disconnected.",
         blind=True,
         edits=(
             Edit(
@@ -31,7 +31,7 @@ BUGS = (
     Bug(
         "unsupported-versions-answer-names-none",
         apis=("ApiVersions",),
-        says="A newer client than the broker has to guess which version of ApiVersions it may ask with.",
+        says="The UNSUPPORTED_VERSION response of ApiVersions lists no versions, so a newer client must guess.",
         stands_for="streamnative/kop#176",
         blind=True,
         edits=(

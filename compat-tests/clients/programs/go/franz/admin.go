@@ -7,7 +7,7 @@ import (
 	"pykbroker/clients/protocol"
 )
 
-// addAdministration adds the verbs of kadm. They share one client, made at the first of them.
+// addAdministration adds the admin verbs. They share one lazily created kadm client.
 func addAdministration(verbs protocol.Verbs) {
 	var admin *kadm.Client
 	add := func(name string, verb func(*kadm.Client, protocol.Command) (any, error)) {
@@ -103,7 +103,7 @@ func offsetsForTimes(admin *kadm.Client, c protocol.Command) (any, error) {
 			return nil, where.Err
 		}
 		found[partition] = nil
-		if where.Timestamp >= 0 { // else there is none, and kadm gives the end
+		if where.Timestamp >= 0 { // Otherwise no record matches, and kadm returns the end offset.
 			found[partition] = &where.Offset
 		}
 	}

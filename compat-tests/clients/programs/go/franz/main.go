@@ -1,4 +1,4 @@
-// franz-go behind the line protocol of drivers/program.py.
+// The franz-go client program; see drivers/program.py.
 package main
 
 import (
@@ -19,7 +19,7 @@ var about = protocol.About{
 	Codecs:    []string{"none", "gzip", "snappy", "lz4", "zstd"},
 	Assignors: []string{"range", "roundrobin", "sticky", "cooperative-sticky"},
 	Cannot: map[string]string{
-		"send_offsets": "franz-go commits offsets in a transaction only for its own group member (GroupTransactSession)",
+		"send_offsets": "franz-go commits transactional offsets only as a group member",
 	},
 }
 
@@ -67,7 +67,7 @@ type outcome struct {
 	err    error
 }
 
-// partitioner obeys a record that names its partition and leaves the others to the library's hash of keys.
+// partitioner uses a record's explicit partition, or else the library's key hash.
 type partitioner struct{}
 
 type topicPartitioner struct{ manual, keyed kgo.TopicPartitioner }
@@ -266,7 +266,7 @@ func member(c protocol.Command) (any, error) {
 		limited, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		client.PollFetches(limited).EachRecord(func(record *kgo.Record) { told.Polled(shown(record)) })
 		cancel()
-		// A commit that fails because the group moves on stays owed: the next one, or the next owner, settles it.
+		// If a rebalance fails the commit, the records stay pending for the next commit or the next owner.
 		if told.OwesACommit() && client.CommitUncommittedOffsets(ctx) == nil {
 			told.Committed()
 		}

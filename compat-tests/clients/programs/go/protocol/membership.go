@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// Membership is what a group member tells: the partitions that it holds, and the records whose commit succeeded. What
-// was polled but not committed when its partition goes is forgotten; the next owner reads it again.
+// Membership reports a group member's assignment and its committed records. Uncommitted records of a revoked
+// partition are dropped, and the next owner reads them again.
 type Membership struct {
-	// Leaving is closed when the member shall leave.
+	// Leaving is closed when the member must leave.
 	Leaving chan struct{}
 
 	lock    sync.Mutex
@@ -17,7 +17,7 @@ type Membership struct {
 	pending map[int32][]Record
 }
 
-// NewMembership listens for the command to leave.
+// NewMembership listens for the leave command.
 func NewMembership() *Membership {
 	m := &Membership{Leaving: make(chan struct{}), held: map[int32]bool{}, pending: map[int32][]Record{}}
 	go func() {
@@ -27,7 +27,7 @@ func NewMembership() *Membership {
 	return m
 }
 
-// IsLeaving is true once the member shall leave.
+// IsLeaving reports whether the member must leave.
 func (m *Membership) IsLeaving() bool {
 	select {
 	case <-m.Leaving:
@@ -47,7 +47,7 @@ func (m *Membership) Assigned(partitions []int32) {
 	m.tellHeld()
 }
 
-// Revoked takes partitions away, with what is not committed of them.
+// Revoked removes partitions and drops their uncommitted records.
 func (m *Membership) Revoked(partitions []int32) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
@@ -69,14 +69,14 @@ func (m *Membership) Polled(record Record) {
 	m.pending[*record.Partition] = append(m.pending[*record.Partition], record)
 }
 
-// OwesACommit is true while something is polled and not committed.
+// OwesACommit reports whether polled records are uncommitted.
 func (m *Membership) OwesACommit() bool {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	return len(m.pending) > 0
 }
 
-// Committed tells all that was polled.
+// Committed reports all polled records.
 func (m *Membership) Committed() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
@@ -84,7 +84,7 @@ func (m *Membership) Committed() {
 	clear(m.pending)
 }
 
-// CommittedOf tells what was polled of one partition.
+// CommittedOf reports the polled records of one partition.
 func (m *Membership) CommittedOf(partition int32) {
 	m.lock.Lock()
 	defer m.lock.Unlock()

@@ -1,4 +1,4 @@
-// Package protocol is the Go side of drivers/program.py: one JSON object a line in, one answer a line out.
+// Package protocol implements the JSON line protocol of drivers/program.py.
 package protocol
 
 import (
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Command is a verb with the arguments that it takes; the others are zero.
+// Command is a verb and its arguments. Unused fields are zero.
 type Command struct {
 	Verb            string
 	Producer        int
@@ -41,24 +41,24 @@ type Command struct {
 	Broker          int32
 }
 
-// PartitionCount of create_topic.
+// PartitionCount returns the argument of create_topic.
 func (c Command) PartitionCount() (count int32) {
 	check(json.Unmarshal(c.Partitions, &count))
 	return count
 }
 
-// PartitionList of committed.
+// PartitionList returns the argument of committed.
 func (c Command) PartitionList() (list []int32) {
 	check(json.Unmarshal(c.Partitions, &list))
 	return list
 }
 
-// For is the time that the command has.
+// For returns the command's timeout.
 func (c Command) For() time.Duration {
 	return time.Duration(c.Timeout) * time.Millisecond
 }
 
-// Header has the value null or base64, as encoding/json writes bytes.
+// Header is a record header. Its value is encoded as base64 or null.
 type Header struct {
 	Key   string
 	Value []byte
@@ -74,7 +74,7 @@ func (h *Header) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, &[]any{&h.Key, &h.Value})
 }
 
-// Record is what is sent (no partition: the client chooses; no time: now) and what was read.
+// Record is a produced or consumed record. The client chooses a missing partition or timestamp.
 type Record struct {
 	Partition *int32   `json:"partition"`
 	Offset    int64    `json:"offset"`
@@ -84,7 +84,7 @@ type Record struct {
 	Headers   []Header `json:"headers"`
 }
 
-// Time of a record to be sent; the zero time means now.
+// Time returns the timestamp to produce with. The zero time means now.
 func (r Record) Time() time.Time {
 	if r.TimeMs == nil {
 		return time.Time{}
@@ -92,7 +92,7 @@ func (r Record) Time() time.Time {
 	return time.UnixMilli(*r.TimeMs)
 }
 
-// Read makes a record that was read.
+// Read builds a consumed record.
 func Read(partition int32, offset int64, at time.Time, key, value []byte, headers []Header) Record {
 	if headers == nil {
 		headers = []Header{}
@@ -101,7 +101,7 @@ func Read(partition int32, offset int64, at time.Time, key, value []byte, header
 	return Record{&partition, offset, &ms, key, value, headers}
 }
 
-// About is what a program says of its library.
+// About describes a program's library.
 type About struct {
 	Version   string            `json:"version"`
 	Codecs    []string          `json:"codecs"`
@@ -109,7 +109,7 @@ type About struct {
 	Cannot    map[string]string `json:"cannot"`
 }
 
-// Verbs by name.
+// Verbs maps names to handlers.
 type Verbs map[string]func(Command) (any, error)
 
 var (
@@ -141,7 +141,7 @@ func read() (command Command, isThere bool) {
 	return command, true
 }
 
-// Serve answers commands until the input ends. code tells Kafka's code of an error of the library, or -1.
+// Serve handles commands until the input ends. code maps a library error to Kafka's error code, or -1.
 func Serve(about About, verbs Verbs, code func(error) int) {
 	for command, isThere := read(); isThere; command, isThere = read() {
 		if command.Verb == "about" {

@@ -10,7 +10,7 @@ import (
 	"pykbroker/clients/protocol"
 )
 
-// addAdministration adds the verbs of a Client and its ClusterAdmin, made anew for each so that no metadata is old.
+// addAdministration adds the admin verbs. Each creates a new client to avoid stale metadata.
 func addAdministration(verbs protocol.Verbs) {
 	add := func(name string, verb func(sarama.Client, sarama.ClusterAdmin, protocol.Command) (any, error)) {
 		verbs[name] = func(c protocol.Command) (any, error) {
@@ -80,7 +80,7 @@ func addAdministration(verbs protocol.Verbs) {
 	})
 }
 
-// asError turns the code 0 into no error.
+// asError maps error code 0 to nil.
 func asError(code sarama.KError) error {
 	if code == sarama.ErrNoError {
 		return nil
@@ -134,7 +134,7 @@ func commit(_ sarama.Client, admin sarama.ClusterAdmin, c protocol.Command) (any
 	return nil, nil
 }
 
-// committedOf is the offset at which a group goes on; negative where it has none.
+// committedOf returns a group's committed offset, which is negative if there is none.
 func committedOf(client sarama.Client, group, topic string, partition int32) (int64, error) {
 	manager, err := sarama.NewOffsetManagerFromClient(group, client)
 	if err != nil {
@@ -179,7 +179,7 @@ func configs(admin sarama.ClusterAdmin, kind sarama.ConfigResourceType, name str
 	return values, err
 }
 
-// deleteRecords asks for the low watermarks afterwards: Sarama does not give those of the answer.
+// deleteRecords requests the low watermarks separately, because Sarama does not return them.
 func deleteRecords(client sarama.Client, admin sarama.ClusterAdmin, c protocol.Command) (any, error) {
 	if err := admin.DeleteRecords(c.Topic, c.Before); err != nil {
 		return nil, err

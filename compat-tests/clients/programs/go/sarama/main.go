@@ -1,4 +1,4 @@
-// Sarama behind the line protocol of drivers/program.py.
+// The Sarama client program; see drivers/program.py.
 package main
 
 import (
@@ -66,7 +66,7 @@ type producer struct {
 	sent []*sarama.ProducerMessage
 }
 
-// partitioner obeys a message that names its partition and leaves the others to the library's hash of keys.
+// partitioner uses a message's explicit partition, or else the library's key hash.
 type partitioner struct{ manual, keyed sarama.Partitioner }
 
 func newPartitioner(topic string) sarama.Partitioner {
@@ -96,7 +96,7 @@ func openProducer(c protocol.Command) (any, error) {
 	}[c.Codec]
 	config.Producer.Partitioner = newPartitioner
 	config.Producer.Flush.Frequency = 5 * time.Millisecond
-	config.Producer.Retry.Max = 200 // a broker may be away for a while
+	config.Producer.Retry.Max = 200 // The broker may be down for a while.
 	if c.MaxBytes > 0 {
 		config.Producer.MaxMessageBytes = int(c.MaxBytes)
 	}
@@ -113,7 +113,7 @@ func openProducer(c protocol.Command) (any, error) {
 	return len(producers) - 1, nil
 }
 
-// bytesOrNull: a typed nil would be an empty value.
+// bytesOrNull avoids a typed nil, which would become an empty value.
 func bytesOrNull(data []byte) sarama.Encoder {
 	if data == nil {
 		return nil
@@ -121,7 +121,7 @@ func bytesOrNull(data []byte) sarama.Encoder {
 	return sarama.ByteEncoder(data)
 }
 
-// send hands over, and takes what was acknowledged meanwhile: the channels are short.
+// send queues a message and drains acknowledgements meanwhile, because the channels are small.
 func send(c protocol.Command) (any, error) {
 	message := &sarama.ProducerMessage{
 		Topic:     c.Topic,
@@ -264,7 +264,7 @@ func read(c protocol.Command) (any, error) {
 	return got, nil
 }
 
-// forward gives on what one partition brings, and keeps its channels empty until they are closed.
+// forward passes on a partition's records, and drains its channels until they close.
 func forward(
 	reading sarama.PartitionConsumer, messages chan<- *sarama.ConsumerMessage, failures chan<- error, isDone <-chan struct{},
 ) {

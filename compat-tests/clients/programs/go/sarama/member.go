@@ -46,7 +46,7 @@ func member(c protocol.Command) (any, error) {
 	}()
 	for !told.IsLeaving() {
 		if err := group.Consume(ctx, []string{c.Topic}, handler{told, client, c}); err != nil {
-			fmt.Fprintln(os.Stderr, err) // the broker may be away: try again
+			fmt.Fprintln(os.Stderr, err) // The broker may be down, so retry.
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
@@ -88,7 +88,7 @@ func (h handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.
 	return nil
 }
 
-// isCommitted asks the broker: Sarama's Commit does not tell whether it succeeded.
+// isCommitted queries the broker, because Sarama's Commit does not report success.
 func (h handler) isCommitted(partition int32, offset int64) bool {
 	found, err := committedOf(h.client, h.command.Group, h.command.Topic, partition)
 	return err == nil && found == offset

@@ -9,7 +9,7 @@ import (
 	"pykbroker/clients/protocol"
 )
 
-// addAdministration adds the verbs of a Client, made anew for each so that no connection is old.
+// addAdministration adds the admin verbs. Each creates a new client to avoid stale connections.
 func addAdministration(verbs protocol.Verbs) {
 	add := func(name string, verb func(*kafka.Client, protocol.Command) (any, error)) {
 		verbs[name] = func(c protocol.Command) (any, error) {

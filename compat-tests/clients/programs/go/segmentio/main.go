@@ -1,4 +1,4 @@
-// segmentio/kafka-go behind the line protocol of drivers/program.py.
+// The segmentio/kafka-go client program; see drivers/program.py.
 package main
 
 import (
@@ -19,10 +19,10 @@ var about = protocol.About{
 	Assignors: []string{"range", "roundrobin"},
 	Cannot: map[string]string{
 		"idempotence":    "kafka-go has no idempotent producer",
-		"transactions":   "kafka-go has the requests of transactions, but no producer that uses them",
+		"transactions":   "kafka-go has no transactional producer",
 		"static members": "kafka-go has no group.instance.id",
-		"delete_records": "kafka-go has no call to delete records",
-		"append time":    "kafka-go reads the producer's timestamp whatever the batch's timestamp type says",
+		"delete_records": "kafka-go cannot delete records",
+		"append time":    "kafka-go ignores LogAppendTime",
 		"empty":          "kafka-go reads empty keys, values and headers as null",
 	},
 }
@@ -72,13 +72,13 @@ type producer struct {
 	places  [][2]int64 // partition and offset of each, as they are acknowledged
 }
 
-// order is what a message carries: its place among those that were sent, and the partition that it shall go to.
+// order holds a message's position in send order and its target partition.
 type order struct {
 	place     int
 	partition *int32
 }
 
-// balancer obeys a message that names its partition and leaves the others to the library's hash of keys.
+// balancer uses a message's explicit partition, or else the library's key hash.
 type balancer struct{ keyed kafka.Hash }
 
 func (b *balancer) Balance(message kafka.Message, partitions ...int) int {
@@ -112,7 +112,7 @@ func openProducer(c protocol.Command) (any, error) {
 	return len(producers) - 1, nil
 }
 
-// send keeps the message until flush: WriteMessages waits for what it is given.
+// send buffers the message until flush, because WriteMessages blocks.
 func send(c protocol.Command) (any, error) {
 	p := producers[c.Producer]
 	message := kafka.Message{
@@ -135,7 +135,7 @@ func flush(c protocol.Command) (any, error) {
 	defer cancel()
 	p.places = make([][2]int64, len(p.waiting))
 	err := p.WriteMessages(limited, p.waiting...)
-	// A topic that comes into being by this is not there at once; kafka-go leaves it to its user to try again.
+	// An auto-created topic is not ready at once, and kafka-go leaves the retry to its caller.
 	for errors.Is(err, kafka.UnknownTopicOrPartition) && limited.Err() == nil {
 		time.Sleep(50 * time.Millisecond)
 		err = p.WriteMessages(limited, p.waiting...)
@@ -184,7 +184,7 @@ func read(c protocol.Command) (any, error) {
 			for {
 				message, err := reader.FetchMessage(limited)
 				if err != nil {
-					return // the time is up, or the reader closed
+					return // Timed out, or the reader was closed.
 				}
 				select {
 				case messages <- message:

@@ -40,7 +40,7 @@ func member(c protocol.Command) (any, error) {
 	for !told.IsLeaving() {
 		generation, err := group.Next(until)
 		if err != nil {
-			continue // the broker may be away: Next waits a little, and tries again
+			continue // The broker may be down. Next backs off and retries.
 		}
 		told.Revoked(held)
 		held = held[:0]
@@ -56,7 +56,7 @@ func member(c protocol.Command) (any, error) {
 	return nil, group.Close()
 }
 
-// take reads and commits one partition until the generation ends; it ends the generation when a commit fails.
+// take reads and commits one partition until the generation ends. A failed commit ends the generation.
 func take(
 	during context.Context,
 	told *protocol.Membership,

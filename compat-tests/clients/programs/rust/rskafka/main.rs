@@ -1,7 +1,7 @@
-//! rskafka behind the line protocol of drivers/program.py.
+//! The rskafka client program; see drivers/program.py.
 //!
-//! rskafka knows topics and partitions and nothing of groups, transactions or settings. Its clients of a partition are made
-//! anew for each verb; the client of the cluster lives as long as the program, also through a restart of the broker.
+//! rskafka has no groups, transactions or configs. Each verb creates new partition clients, while the cluster client
+//! lives as long as the program, even across broker restarts.
 
 mod producer;
 mod protocol;
@@ -27,32 +27,32 @@ const FETCH_BYTES: i32 = 4 << 20;
 
 fn about() -> Value {
     let groups = "rskafka has no consumer groups";
-    let settings = "rskafka has no calls for settings";
+    let settings = "rskafka has no config APIs";
     json!({
         "version": "0.6.0",
         "codecs": ["none", "gzip", "snappy", "lz4", "zstd"],
         "assignors": [],
         "cannot": {
-            "acks 0": "rskafka always asks for acks=all",
-            "acks 1": "rskafka always asks for acks=all",
+            "acks 0": "rskafka always uses acks=all",
+            "acks 1": "rskafka always uses acks=all",
             "idempotence": "rskafka has no idempotent producer",
             "transactions": "rskafka has no transactions",
-            "partitioner": "rskafka leaves the choice of the partition to its user",
-            "repeated headers": "rskafka keeps headers in a map, so that a name comes once",
-            "append time": "rskafka reads the producer's timestamp whatever the batch's timestamp type says",
+            "partitioner": "rskafka has no partitioner",
+            "repeated headers": "rskafka cannot repeat a header name",
+            "append time": "rskafka ignores LogAppendTime",
             "member": groups,
             "commit": groups,
             "committed": groups,
             "groups": groups,
             "describe_group": groups,
             "delete_group": groups,
-            "topic configs": "rskafka creates topics without settings",
+            "topic configs": "rskafka cannot create topics with configs",
             "topic_configs": settings,
             "broker_configs": settings,
             "alter_topic_config": settings,
-            "create_partitions": "rskafka has no call to add partitions",
-            "look without creating": "rskafka's question about one topic always allows the broker to create it",
-            "broker_ids": "rskafka does not tell the brokers",
+            "create_partitions": "rskafka cannot add partitions",
+            "look without creating": "rskafka always allows topic auto-creation",
+            "broker_ids": "rskafka cannot list brokers",
         },
     })
 }
@@ -119,12 +119,12 @@ impl Program {
         Ok(made.await?)
     }
 
-    /// Fetches all partitions at once until there are enough records, or time is up.
+    /// Fetches all partitions concurrently until enough records have arrived or the timeout has passed.
     async fn read(&self, command: Command) -> Result<Value, Refusal> {
         let mut got = Vec::new();
         let patience = Duration::from_millis(command.timeout_ms);
         let done = timeout(patience, self.read_into(&mut got, &command)).await;
-        done.unwrap_or(Ok(()))?; // what came in time counts
+        done.unwrap_or(Ok(()))?; // On timeout, keep what has arrived.
         Ok(got.into())
     }
 
@@ -161,7 +161,7 @@ impl Program {
         Ok(json!(found))
     }
 
-    /// rskafka drops the new start of the log from the answer, so that it is asked for.
+    /// Requests the new log start offset separately, because rskafka drops it from the response.
     async fn delete_records(&self, command: Command) -> Result<Value, Refusal> {
         let mut low = HashMap::new();
         for (partition, before) in command.before {
@@ -178,7 +178,7 @@ fn open(producers: &mut [Option<Producer>], number: usize) -> Result<&mut Produc
     producers[number].as_mut().ok_or_else(|| Refusal::own("the producer is closed"))
 }
 
-/// The client of the cluster asks it at once, so that it is made with the first verb that needs it.
+/// The cluster client connects immediately, so it is created by the first verb that needs it.
 async fn connect(address: &str) -> Result<Program, Refusal> {
     let backoff = BackoffConfig {
         init_backoff: Duration::from_millis(50),

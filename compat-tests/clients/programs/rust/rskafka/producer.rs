@@ -1,4 +1,4 @@
-//! A producer of several partitions, made of rskafka's one for each.
+//! A multi-partition producer, built from rskafka's per-partition clients.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use rskafka::record::Record;
 
 use crate::protocol::{Command, Message, Refusal};
 
-const BATCH_BYTES: usize = 500_000; // of keys, values and headers; half of what brokers take by default
+const BATCH_BYTES: usize = 500_000; // Counts keys, values and headers; half of the brokers' default limit.
 
 type Place = (String, i32);
 
@@ -37,14 +37,14 @@ impl Producer {
         Ok(Producer { compression, batch_bytes, partitions: HashMap::new(), waiting: Vec::new() })
     }
 
-    /// Keeps the message until the flush: rskafka waits for what it is given.
+    /// Buffers the message until flush, because rskafka's produce call waits for the response.
     pub fn send(&mut self, topic: String, message: Message) -> Result<(), Refusal> {
-        let partition = message.partition.unwrap_or_default(); // the driver asks for no choice of rskafka's
+        let partition = message.partition.unwrap_or_default(); // The driver always names a partition.
         self.waiting.push(((topic, partition), message.into_record()?));
         Ok(())
     }
 
-    /// Partition and offset of each message, in order of sending.
+    /// Returns the partition and offset of each message, in send order.
     pub async fn flush(&mut self, client: &Client) -> Result<Vec<(i32, i64)>, Refusal> {
         let waiting = std::mem::take(&mut self.waiting);
         for (place, _) in &waiting {

@@ -1,4 +1,4 @@
-//! The Rust side of drivers/program.py: one JSON object a line in, one answer a line out.
+//! The JSON line protocol of drivers/program.py.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
@@ -12,7 +12,7 @@ use rskafka::record::{Record, RecordAndOffset};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-/// A verb with the arguments that it takes; the others have their defaults.
+/// A verb and its arguments. Unused fields have their defaults.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub struct Command {
@@ -32,7 +32,7 @@ pub struct Command {
     pub message: Message,
 }
 
-/// What is sent; no time means now.
+/// A record to produce. A missing timestamp means now.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub struct Message {
@@ -61,7 +61,7 @@ fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<u8>>, D::Error
     text.map(|text| BASE64.decode(text)).transpose().map_err(serde::de::Error::custom)
 }
 
-/// A record that was read, as the driver takes it.
+/// A consumed record, in the driver's format.
 pub fn shown(partition: i32, read: RecordAndOffset) -> Value {
     let record = read.record;
     let headers: Vec<_> = record.headers.iter().map(|(name, value)| (name, BASE64.encode(value))).collect();
@@ -75,7 +75,7 @@ pub fn shown(partition: i32, read: RecordAndOffset) -> Value {
     })
 }
 
-/// An error that is answered: Kafka's code, or -1 for one of the client's own.
+/// An error reply, with Kafka's error code or -1 for a client-side error.
 pub struct Refusal {
     code: i16,
     text: String,
@@ -86,7 +86,7 @@ impl Refusal {
         Refusal { code: -1, text: text.into() }
     }
 
-    /// Looks for the broker's error also behind that rskafka gave up trying again.
+    /// Finds the broker's error code, also inside an error for exhausted retries.
     pub fn of(error: &(dyn Error + 'static)) -> Self {
         let mut causes = successors(Some(error), |&cause| cause.source());
         let code = causes.find_map(|cause| match cause.downcast_ref() {
@@ -97,7 +97,7 @@ impl Refusal {
     }
 }
 
-/// The inverse of what rskafka makes public.
+/// Maps an error back to its code; rskafka exposes only the opposite direction.
 fn code_of(error: ProtocolError) -> Option<i16> {
     (-1..i16::MAX).find(|code| ProtocolError::new(*code) == Some(error))
 }
@@ -108,7 +108,7 @@ impl<E: Error + 'static> From<E> for Refusal {
     }
 }
 
-/// The next command; none at the end of the input.
+/// Returns the next command, or None at the end of the input.
 pub fn read() -> io::Result<Option<Command>> {
     let mut line = String::new();
     if io::stdin().lock().read_line(&mut line)? == 0 {
