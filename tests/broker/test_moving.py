@@ -1,4 +1,4 @@
-"""A live cluster goes from Apache Kafka 3.9.2 to pykbroker and back, broker by broker, as docs/cluster.md tells it.
+"""A live cluster goes from Apache Kafka 3.9.2 to pykbroker and back, broker by broker, as in docs/migration.md.
 
 Each of the three ways is gone in both directions: the next broker takes over directory and server.properties of the last
 one, or begins with an empty directory, or is another broker that the partitions are moved to. A producer writes all the

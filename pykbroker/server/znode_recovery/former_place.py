@@ -33,7 +33,7 @@ def check_place(copy: ZnodesCopy, servers: str) -> None:
         previous, fix = f"at {copy.servers}", "use that address"
     raise StartError(
         f"{current}: this store lacks the cluster's latest metadata, which was last {previous}; {fix}, or copy the metadata"
-        " here (docs/zookeeper.md). If it is lost, run `pykbroker recover` with the same --data-dir, --config, --set and"
+        " here (docs/migration.md). If it is lost, run `pykbroker recover` with the same --data-dir, --config, --set and"
         " --zookeeper to rebuild it here",
         ExitCode.CONFIG,
     )

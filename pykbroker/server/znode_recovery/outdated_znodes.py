@@ -119,7 +119,7 @@ class OutdatedZnodesCheck:
         if await self._store.store.exists(znodes.CLUSTER_ID) is None:
             return Doubt(
                 "the metadata is lost, but the logs exist (to start a new cluster instead, remove the metadata and each log"
-                " directory's meta.properties; see docs/zookeeper.md)"
+                " directory's meta.properties; see docs/operations.md)"
             )
         noted = znodes_copy.noted_count(self._log_dirs.files, self._log_dirs.signed_paths)
         progress, stat = await restore_progress.find(self._store.store)

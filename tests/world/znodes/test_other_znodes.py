@@ -149,7 +149,7 @@ async def test_abandoned_store_deletes_no_topic(cluster: Cluster, is_alone: bool
 @pytest.mark.parametrize("was_killed", [True, False])
 @on_cluster(KEEPS_ALL, brokers=1)
 async def test_copied_metadata_moves_in_both_directions(cluster: Cluster, was_killed: bool) -> None:
-    """As docs/zookeeper.md says. Only where the way back is forgotten does the broker not start.
+    """As docs/operations.md says. Only where the way back is forgotten does the broker not start.
 
     The files of a broker that was killed have its session.
     """

@@ -190,7 +190,7 @@ async def test_metadata_that_all_nodes_have_lost_comes_back_from_the_logs(nodes:
 async def test_the_way_out_where_all_metadata_and_the_logs_of_one_are_lost(
     nodes: Cluster, empty: int
 ) -> None:
-    """As docs/cluster.md tells it."""
+    """The procedure is in docs/operations.md."""
     await nodes.create("t")
     await nodes.produce("t", b"a")
     await trio.sleep(120)  # each has noted beside its logs what it knows

@@ -1,0 +1,31 @@
+"""The pages for operators show only commands and options that exist."""
+
+import re
+import shlex
+from pathlib import Path
+
+import click
+import pytest
+
+from pykbroker.cli.commands import commands
+
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = ["cluster", "operations", "migration", "upgrading", "durability", "troubleshooting", "zookeeper"]
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_documented_commands_parse(page: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("server.properties", "zoo.cfg"):
+        (tmp_path / name).touch()
+    text = (DOCS / f"{page}.md").read_text(encoding="utf-8")
+    lines = re.findall(r"^ {4,}pykbroker (.*)", text, re.MULTILINE)
+    assert lines
+    context = click.Context(commands, info_name="pykbroker")
+    for line in lines:
+        words = shlex.split(re.sub(r"\$\(.*?\)", "orders", line), comments=True)
+        command: click.Command | None = commands
+        while isinstance(command, click.Group):
+            command = command.get_command(context, words.pop(0))
+        assert command is not None, line
+        command.make_context(command.name, words)
