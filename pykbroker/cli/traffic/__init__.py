@@ -1,27 +1,37 @@
-"""What passes between clients and brokers: read, shown, recorded and sent again (`pykbroker tap`, `record`, `replay`).
+"""Decoding, recording and replay of Kafka traffic: `pykbroker tap`, `record` and `replay`.
 
-frames        one direction of a connection, cut into messages as they pass
-conversation  both directions: which answer belongs to which request
-outline       a message with too many records to hold: all else of it
-advertised    the addresses in a broker's answers, changed so that clients stay on the tap
-proxy         the ports of a tap, and its connections
-passage       one connection through a tap
-capture       packets in a file, and what TCP says in them
-reassembly    one direction of a TCP connection, put together
-watching      the conversations in a capture
-hidden        secrets in messages, and how they are left out
-about         what a message speaks of, in a few words
-printing      exchanges as lines for people or as JSON
-standing_between  the options of a tap, and how it runs beside a command
-reading       what `--read FILE` reads
-recording     the file that `record` writes
-recorder      writes it while clients talk
-replaying     sends it again
-replayed_requests  a recorded request, and the connections by which it is sent again
-replayed_groups    members that have to join again meanwhile
-assigned      ids that a broker assigns, carried over to what is sent again
-moved_offsets offsets of the recorded broker, and what they are now
-needed_topics topics that a recording needs, and those that it deletes
-outcome       which answers differ from the recorded ones
-viewer        prints what others bring, and holds up nobody
+Decoding. An *exchange* is a request with its response, and a *conversation* is all exchanges of one connection.
+    frames.py             splits a byte stream into messages
+    conversation.py       matches responses to requests
+    outline.py            copies a large message without its records
+    messages.py           locates and replaces the body of a message
+    redaction.py          removes passwords and tokens
+
+The proxy:
+    proxy_options.py      its command-line options, and its startup
+    proxy.py              one listening port per broker
+    relay.py              forwards one connection
+    address_rewriting.py  replaces the broker addresses in responses with the proxy's
+
+Packet captures:
+    file_input.py         implements `--read FILE`
+    capture.py            parses pcap and pcapng files into TCP segments
+    reassembly.py         reassembles one direction of a TCP stream
+    capture_decoder.py    finds the Kafka connections
+
+Output:
+    summary.py            extracts the topics, groups, record counts and errors of an exchange
+    formatting.py         formats an exchange as text or JSON
+    viewer.py             filters and prints exchanges
+
+Recording and replay:
+    recording.py          the file format
+    recorder.py           writes a recording
+    replayer.py           sends a recording to a cluster
+    replayed_requests.py  its requests and connections
+    replayed_groups.py    rejoins group members after an extra rebalance
+    id_mapping.py         maps recorded producer, member, session and topic IDs to the new ones
+    offset_mapping.py     maps recorded offsets to the new ones
+    required_topics.py    finds the topics that a recording needs or deletes
+    replay_outcome.py     compares the errors of the new and the recorded responses
 """

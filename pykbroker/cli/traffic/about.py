@@ -1,4 +1,4 @@
-"""What an exchange is about: who asked, topics, groups, records, errors. Secrets are taken out as it is read."""
+"""A summary of one exchange: its client, topics, groups, record counts and errors, with secrets redacted."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ SASL_HANDSHAKE, METADATA = 17, 3
 
 
 class Names(dict[bytes, str]):
-    """Topics by their ids, as answers have told them."""
+    """Topic names by topic ID, collected from responses."""
 
-    def learn(self, answer: Any) -> None:
-        for row in getattr(answer, "topics", None) or ():
+    def learn(self, response: Any) -> None:
+        for row in getattr(response, "topics", None) or ():
             if (
                 getattr(row, "name", None)
                 and getattr(row, "topic_id", NO_ID) != NO_ID
@@ -34,9 +34,14 @@ class Names(dict[bytes, str]):
 
 
 class About:
-    """request, answer: their bodies without secrets, None where there is none or it cannot be read. is_changed: a secret was
-    taken out. errors: by name. lacks_records: some were too many to be kept. faults: why something could not be read, and
-    what else is odd.
+    """A decoded exchange.
+
+    Attributes:
+        request, response: The redacted bodies, or None for one that is missing or cannot be decoded.
+        is_redacted: Whether a secret was removed from the request, and from the response.
+        errors: How often each error name occurs.
+        omits_records: Whether a message was too large to keep its records.
+        notes: Decoding errors and other anomalies.
     """
 
     def __init__(self, exchange: Exchange, names: Names) -> None:
@@ -48,13 +53,13 @@ class About:
         self.is_changed = [False, False]
         self.api = name_of(exchange.key)
         if exchange.key == UNKNOWN:
-            self.faults.insert(0, "a login" if exchange.request else "an answer to no request that was seen")
+            self.faults.insert(0, "SASL token" if exchange.request else "response without a matching request")
         elif exchange.key not in apis():
-            self.faults.insert(0, "this API is unknown here")
+            self.faults.insert(0, "unknown API")
         else:
-            self.request, self.answer = self._read(0, exchange.request), self._read(1, exchange.answer)
+            self.request, self.answer = self._decode(0, exchange.request), self._decode(1, exchange.answer)
             names.learn(self.answer)
-        self.places = self._places(names)
+        self.places = self._named_partitions(names)
         self.groups = [*groups(self.request)] if self.request else []
         self.transactional_ids = [*transactional_ids(self.request)] if self.request else []
         self.details = details_of(self.request) if self.request else []
@@ -64,46 +69,46 @@ class About:
         for copy, body in ((exchange.request, self.request), (exchange.answer, self.answer)):
             if body is not None and copy is not None:
                 self.errors.update(errors_in(body))
-                found = records_in(body)
-                self.records += copy.records + sum(map(count_records, found))
-                self.record_bytes += copy.record_bytes + sum(map(len, found))
+                record_sets = records_in(body)
+                self.records += copy.records + sum(map(count_records, record_sets))
+                self.record_bytes += copy.record_bytes + sum(map(len, record_sets))
                 self.lacks_records |= copy.record_bytes > 0
 
-    def _read(self, which: int, copy: Copy | None) -> Any:
-        """which: 0 the request, 1 the answer. None: there is none, or it cannot be read."""
+    def _decode(self, direction: int, copy: Copy | None) -> Any:
+        """Decode and redact the request (0) or the response (1). Return None if it is missing or malformed."""
         if copy is None:
             return None
-        key, title = self.exchange.key, ("request", "answer")[which]
+        key, title = self.exchange.key, ("request", "response")[direction]
         try:
-            if which == 0:
+            if direction == 0:
                 self.client_id = parse_request_header(copy.data)[0].client_id
-            start, version = body_at(key, which, self.exchange.version, copy.data)
+            start, version = body_at(key, direction, self.exchange.version, copy.data)
             if not copy.is_whole:
-                raise WireError(f"only {len(copy.data)} of its {copy.size} bytes are here")
-            body, end = apis()[key][which].parse(version, copy.data, start)
+                raise WireError(f"only {len(copy.data)} of its {copy.size} bytes were captured")
+            body, end = apis()[key][direction].parse(version, copy.data, start)
         except WireError as error:
-            self.faults.append(f"the {title} cannot be read: {error}")
+            self.faults.append(f"cannot decode the {title}: {error}")
             return None
         if end != len(copy.data):
-            self.faults.append(f"{len(copy.data) - end} bytes stand behind the {title}")
-        self.is_changed[which] = hide(key, body)
+            self.faults.append(f"{len(copy.data) - end} trailing bytes after the {title}")
+        self.is_changed[direction] = hide(key, body)
         return body
 
-    def _places(self, names: Names) -> list[NamedPartition]:
-        """Of the request; where it leaves them out, as a fetch does that goes on, those that are answered."""
-        found = [*places(self.request, names)] if self.request else []
+    def _named_partitions(self, names: Names) -> list[NamedPartition]:
+        """Return the request's partitions, or the response's if the request names none, as in an incremental fetch."""
+        partitions = [*places(self.request, names)] if self.request else []
         rows = getattr(self.answer, "responses", None)
-        if not found and rows and hasattr(rows[0], "partitions"):
+        if not partitions and rows and hasattr(rows[0], "partitions"):
             for row in rows:
                 topic = (
                     getattr(row, "topic", "") or names.get(bytes(row.topic_id)) or bytes(row.topic_id).hex()
                 )
-                found += (NamedPartition(topic, each.partition_index) for each in row.partitions)
-        return found
+                partitions += (NamedPartition(topic, each.partition_index) for each in row.partitions)
+        return partitions
 
 
 def details_of(request: Any) -> list[str]:
-    """What some requests are about, if not topics and groups."""
+    """Describe the subject of a request that names no topics or groups."""
     if request._group.key == API_VERSIONS:
         return [f"{request.client_software_name} {request.client_software_version}".strip()]
     if request._group.key == SASL_HANDSHAKE:
@@ -117,7 +122,7 @@ def name_of(key: int) -> str:
 
 
 def count_records(records: Any) -> int:
-    """Of messages older than batches there is no count."""
+    """Return the number of records, or 0 for the legacy message formats, which have no count."""
     try:
         return sum(header.count for _, header in iterate_batches(records))
     except WireError:

@@ -1,8 +1,8 @@
-"""Brokers tell clients where the others are. On a tap, clients have to hear of its own ports instead.
+"""Rewriting of the broker addresses in responses, so that clients keep connecting through the proxy.
 
-An answer with addresses is read, changed and written anew; it keeps whatever else it has, also fields that are unknown here.
-Of the requests concerned, clients learn only the versions that can be read (ApiVersions), so that no newer broker or client
-makes them leave the tap.
+A response with addresses is decoded, changed and encoded again. All its other fields survive, including unknown tagged
+fields. For these APIs, the ApiVersions response is capped at the versions that the proxy can decode. Otherwise a newer
+broker and client could agree on a version whose addresses cannot be rewritten.
 """
 
 from __future__ import annotations
@@ -15,51 +15,51 @@ from wire.catalog import apis
 from wire.framing import LENGTH_BYTES, frame
 
 Place = Callable[[str, int], tuple[str, int]]
-"""Where clients reach what a broker calls HOST, PORT."""
+"""Maps a broker's advertised host and port to the address that clients should use."""
 
 FIRST_WITH_ADDRESSES = {0: 10, 1: 16, 3: 0, 10: 0, 60: 0, 78: 0, 79: 0}
-"""API key -> the first version whose answer may have addresses."""
+"""For each API key, the first version whose response can contain broker addresses."""
 
 
 def may_tell_addresses(key: int, version: int) -> bool:
     return key == API_VERSIONS or version >= FIRST_WITH_ADDRESSES.get(key, 1 << 16)
 
 
-def rewritten(key: int, version: int, answer: bytes, place: Place) -> bytes:
-    """An answer with its length in front. Raises: WireError where it cannot be read."""
-    start, answered = body_at(key, 1, version, answer, LENGTH_BYTES)
-    body, _ = apis()[key][1].parse(answered, answer, start)
+def rewritten(key: int, version: int, response: bytes, map_address: Place) -> bytes:
+    """Return a length-prefixed response with the proxy's addresses. Raise WireError if it cannot be decoded."""
+    start, response_version = body_at(key, 1, version, response, LENGTH_BYTES)
+    body, _ = apis()[key][1].parse(response_version, response, start)
     if key == API_VERSIONS:
-        changed = keep_to_known(body)
+        changed = cap_api_versions(body)
     else:
-        changed = move_address(addresses_in(body), place)
-    return frame(with_body(key, 1, version, answer, body, LENGTH_BYTES)) if changed else answer
+        changed = rewrite_addresses(addresses_in(body), map_address)
+    return frame(with_body(key, 1, version, response, body, LENGTH_BYTES)) if changed else response
 
 
 def addresses_in(body: Any) -> Iterable[Any]:
     for name in ("brokers", "coordinators", "node_endpoints"):
         yield from getattr(body, name, None) or ()
     if hasattr(body, "host"):
-        yield body  # FindCoordinator, before it took many keys
+        yield body  # FindCoordinator before version 4 has a single coordinator.
 
 
-def move_address(rows: Iterable[Any], place: Place) -> bool:
-    """Whether there was anything to change."""
-    found = False
+def rewrite_addresses(rows: Iterable[Any], map_address: Place) -> bool:
+    """Map the address of each row, and return whether any row had one."""
+    changed = False
     for row in rows:
-        if row.host and row.port > 0:  # a coordinator that is not there has none
-            row.host, row.port = place(row.host, row.port)
-            found = True
-    return found
+        if row.host and row.port > 0:  # An unavailable coordinator has no address.
+            row.host, row.port = map_address(row.host, row.port)
+            changed = True
+    return changed
 
 
-def keep_to_known(body: Any) -> bool:
-    """Whether a broker has offered more."""
-    found = False
+def cap_api_versions(body: Any) -> bool:
+    """Cap the versions of the APIs that return addresses, and return whether any was lowered."""
+    changed = False
     for row in body.api_keys:
         if row.api_key in FIRST_WITH_ADDRESSES:
             highest = apis()[row.api_key][1].versions.last
             if row.max_version > highest >= row.min_version:
                 row.max_version = highest
-                found = True
-    return found
+                changed = True
+    return changed

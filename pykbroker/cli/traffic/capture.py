@@ -1,6 +1,6 @@
-"""Packets out of a capture file, pcap or pcapng, and the TCP segments in them.
+"""A reader for pcap and pcapng files, and a parser for the TCP segments in them.
 
-A capture may stop anywhere, and may hold the traffic of a whole machine: what is no whole packet of TCP is left out.
+A capture can end at any byte and can hold all traffic of a machine. Everything but unfragmented TCP packets is skipped.
 """
 
 from __future__ import annotations
@@ -12,25 +12,25 @@ from typing import BinaryIO, NamedTuple
 
 from pykbroker.text.addresses import bracketed
 
-LARGEST_BLOCK = 16 * 1024 * 1024
+MAX_BLOCK_BYTES = 16 * 1024 * 1024
 SECTION, INTERFACE, OLD_PACKET, SIMPLE_PACKET, PACKET = 0x0A0D0D0A, 1, 2, 3, 6
-ORDER_MARK = 0x1A2B3C4D
-PCAP = {0xA1B2C3D4: 1000, 0xA1B23C4D: 1}
-"""The number at the beginning -> nanoseconds in its finer unit of time."""
+BYTE_ORDER_MAGIC = 0x1A2B3C4D
+PCAP_MAGICS = {0xA1B2C3D4: 1000, 0xA1B23C4D: 1}
+"""For each pcap magic number, the unit of the fractional timestamp in nanoseconds."""
 TIME_RESOLUTION, END = 9, 0
 SECOND_NS = 1_000_000_000
 VLAN = (0x8100, 0x88A8, 0x9100)
 IP = (0x0800, 0x86DD)
 TCP = 6
-EXTENSIONS = (0, 43, 60)  # of IPv6: hop by hop, routing, destination
+IPV6_EXTENSIONS = (0, 43, 60)  # IPv6 extension headers: hop-by-hop, routing, destination options
 
 
 class NoCapture(ValueError):
-    """The file is none, or is damaged."""
+    """The file is not a packet capture, or is corrupt."""
 
 
 class Packet(NamedTuple):
-    """number: from 1, as other tools count. link: what kind of header is in front."""
+    """A captured packet. `number` counts from 1, as in Wireshark."""
 
     number: int
     ns: int
@@ -39,7 +39,7 @@ class Packet(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """source, target: HOST:PORT. missing: bytes at its end that were not captured."""
+    """A TCP segment. Addresses are HOST:PORT, and `missing` is the number of trailing bytes that were not captured."""
 
     packet: Packet
     source: str
@@ -52,77 +52,77 @@ class Segment(NamedTuple):
 
 
 def packets(file: BinaryIO) -> Iterator[Packet]:
-    """Until the file ends, if need be in the middle of a packet. Raises: NoCapture."""
+    """Yield the packets of a capture, which may end in the middle of one. Raise `InvalidCaptureError` if it is corrupt."""
     number = 0
     try:
-        for packet in all_packets(file):
+        for packet in open_capture(file):
             number = packet.number
             yield packet
     except EOFError:
         return
     except struct.error:
-        raise NoCapture(f"it is damaged behind packet {number}") from None
+        raise NoCapture(f"the file is corrupt after packet {number}") from None
 
 
-def all_packets(file: BinaryIO) -> Iterator[Packet]:
-    """Raises: NoCapture, EOFError, struct.error."""
+def open_capture(file: BinaryIO) -> Iterator[Packet]:
+    """Detect the file format, and return an iterator that raises EOFError at the end of the file."""
     start = file.read(4)
     for order in "<>":
         if len(start) == 4:
             (number,) = struct.unpack(f"{order}I", start)
-            if number in PCAP:
-                return pcap_packets(file, order, PCAP[number])
+            if number in PCAP_MAGICS:
+                return pcap_packets(file, order, PCAP_MAGICS[number])
             if number == SECTION:
                 return pcapng_packets(file)
-    raise NoCapture("it is neither pcap nor pcapng")
+    raise NoCapture("the file is neither pcap nor pcapng")
 
 
 def pcap_packets(file: BinaryIO, order: str, unit_ns: int) -> Iterator[Packet]:
-    link = struct.unpack(f"{order}I", taken(file, 20)[16:])[0] & 0xFFFF
+    link = struct.unpack(f"{order}I", read_exactly(file, 20)[16:])[0] & 0xFFFF
     number = 0
     while True:
-        seconds, fraction, size, _ = struct.unpack(f"{order}4I", taken(file, 16))
+        seconds, fraction, size, _ = struct.unpack(f"{order}4I", read_exactly(file, 16))
         number += 1
-        yield Packet(number, seconds * SECOND_NS + fraction * unit_ns, link, taken(file, size))
+        yield Packet(number, seconds * SECOND_NS + fraction * unit_ns, link, read_exactly(file, size))
 
 
 def pcapng_packets(file: BinaryIO) -> Iterator[Packet]:
-    """Behind the type of the first block, which is a section."""
+    """Yield the packets of a pcapng file whose first block type has already been read."""
     order, number, kind = "<", 0, SECTION
-    interfaces: list[tuple[int, int]] = []  # link, ticks of its clock in a second
+    interfaces: list[tuple[int, int]] = []  # (link type, clock ticks per second)
     while True:
-        head = taken(file, 4)
+        head = read_exactly(file, 4)
         if kind == SECTION:
-            mark = taken(file, 4)
-            order = "<" if struct.unpack("<I", mark)[0] == ORDER_MARK else ">"
+            mark = read_exactly(file, 4)
+            order = "<" if struct.unpack("<I", mark)[0] == BYTE_ORDER_MAGIC else ">"
             interfaces = []
         (size,) = struct.unpack(f"{order}I", head)
         if size % 4 or size < 12:
-            raise NoCapture(f"it is damaged behind packet {number}")
-        body = taken(file, size - 12 - 4 * (kind == SECTION))
-        taken(file, 4)
+            raise NoCapture(f"the file is corrupt after packet {number}")
+        body = read_exactly(file, size - 12 - 4 * (kind == SECTION))
+        read_exactly(file, 4)
         if kind == INTERFACE:
-            interfaces.append((struct.unpack_from(f"{order}H", body)[0], ticks_of(body[8:], order)))
+            interfaces.append((struct.unpack_from(f"{order}H", body)[0], ticks_per_second(body[8:], order)))
         elif kind in (PACKET, OLD_PACKET, SIMPLE_PACKET):
             number += 1
-            which = high = low = at = 0
+            interface = high = low = at = 0
             length = size - 16
             if kind != SIMPLE_PACKET:
-                which, high, low, length = struct.unpack_from(f"{order}4I", body)
-                which = which if kind == PACKET else struct.unpack_from(f"{order}H", body)[0]
+                interface, high, low, length = struct.unpack_from(f"{order}4I", body)
+                interface = interface if kind == PACKET else struct.unpack_from(f"{order}H", body)[0]
                 at = 20
             else:
                 length = min(struct.unpack_from(f"{order}I", body)[0], length)
                 at = 4
-            if which >= len(interfaces):
-                raise NoCapture(f"packet {number} is of an interface that the file does not describe")
-            link, ticks = interfaces[which]
+            if interface >= len(interfaces):
+                raise NoCapture(f"packet {number} refers to an interface that the file does not describe")
+            link, ticks = interfaces[interface]
             yield Packet(number, (high << 32 | low) * SECOND_NS // ticks, link, body[at : at + length])
-        (kind,) = struct.unpack(f"{order}I", taken(file, 4))
+        (kind,) = struct.unpack(f"{order}I", read_exactly(file, 4))
 
 
-def ticks_of(options: bytes, order: str) -> int:
-    """Of an interface's clock in a second."""
+def ticks_per_second(options: bytes, order: str) -> int:
+    """Return an interface's timestamp resolution from its options."""
     at = 0
     while at + 4 <= len(options):
         code, size = struct.unpack_from(f"{order}2H", options, at)
@@ -135,39 +135,39 @@ def ticks_of(options: bytes, order: str) -> int:
     return 1_000_000
 
 
-def taken(file: BinaryIO, size: int) -> bytes:
-    """Exactly so many bytes. Raises: NoCapture, EOFError where the file ends."""
-    if size > LARGEST_BLOCK:
-        raise NoCapture(f"it has a packet of {size} bytes")
-    found = file.read(size)
-    if len(found) < size:
+def read_exactly(file: BinaryIO, size: int) -> bytes:
+    """Read `size` bytes, or raise EOFError."""
+    if size > MAX_BLOCK_BYTES:
+        raise NoCapture(f"the file has a packet of {size} bytes, above the limit of {MAX_BLOCK_BYTES}")
+    data = file.read(size)
+    if len(data) < size:
         raise EOFError
-    return found
+    return data
 
 
 def segment_of(packet: Packet) -> Segment | None:
-    """None: it is no TCP, or only a part of a packet. Raises: NoCapture."""
+    """Return the packet's TCP segment, or None if it is another protocol or a fragment."""
     start_of_ip = ip_start(packet.link, packet.data)
     try:
-        found = ip_payload(packet.data, start_of_ip)
-        if found is None:
+        payload = ip_payload(packet.data, start_of_ip)
+        if payload is None:
             return None
-        source, target, at, end = found
+        source, destination, at, end = payload
         data = packet.data
-        ports = struct.unpack_from(">2H2I2B", data, at)
-        start = at + (ports[4] >> 4) * 4
+        header = struct.unpack_from(">2H2I2B", data, at)
+        start = at + (header[4] >> 4) * 4
         return Segment(
             packet,
-            f"{source}:{ports[0]}",
-            f"{target}:{ports[1]}",
-            ports[2],
-            ports[3],
-            ports[5],
+            f"{source}:{header[0]}",
+            f"{destination}:{header[1]}",
+            header[2],
+            header[3],
+            header[5],
             data[start:end],
             max(end - max(len(data), start), 0),
         )
     except (struct.error, IndexError, ValueError):
-        return None  # cut off, or damaged
+        return None  # The packet is truncated or corrupt.
 
 
 def ethernet(data: bytes) -> int | None:
@@ -177,39 +177,38 @@ def ethernet(data: bytes) -> int | None:
     return at + 2 if kind in IP else None
 
 
-def behind(size: int, kind_at: int | None = None) -> Callable[[bytes], int | None]:
-    """kind_at: where the kind of what follows stands; None: it can only be IP."""
+def fixed_header(size: int, ethertype_at: int | None = None) -> Callable[[bytes], int | None]:
+    """Return the locator for a link header of fixed size. Without `ethertype_at`, the payload is always IP."""
     return lambda data: (
-        size if kind_at is None or int.from_bytes(data[kind_at : kind_at + 2], "big") in IP else None
+        size
+        if ethertype_at is None or int.from_bytes(data[ethertype_at : ethertype_at + 2], "big") in IP
+        else None
     )
 
 
-LINKS = {
-    0: behind(4),  # loopback of BSD and macOS
+LINK_TYPES = {
+    0: fixed_header(4),  # BSD and macOS loopback
     1: ethernet,
-    12: behind(0),
-    14: behind(0),
-    101: behind(0),
-    108: behind(4),
-    113: behind(16, 14),  # "any" of Linux
-    228: behind(0),
-    229: behind(0),
-    276: behind(20, 0),
+    12: fixed_header(0),
+    14: fixed_header(0),
+    101: fixed_header(0),
+    108: fixed_header(4),
+    113: fixed_header(16, 14),  # Linux "any" interface
+    228: fixed_header(0),
+    229: fixed_header(0),
+    276: fixed_header(20, 0),
 }
-"""Kind of link -> where the IP header begins; None: there is none."""
+"""For each link type, a function that returns the position of the IP header, or None if the packet is not IP."""
 
 
 def ip_start(link: int, data: bytes) -> int | None:
-    """Raises: NoCapture for a kind that is unknown."""
-    if link not in LINKS:
-        raise NoCapture(
-            f"its packets are of a kind that is not read here (link type {link}); capture on another interface"
-        )
-    return LINKS[link](data)
+    if link not in LINK_TYPES:
+        raise NoCapture(f"link type {link} is not supported; capture on another interface")
+    return LINK_TYPES[link](data)
 
 
 def ip_payload(data: bytes, at: int | None) -> tuple[str, str, int, int] | None:
-    """(source, target, where TCP begins, where it ends), if it is TCP and whole."""
+    """Return the source, the destination, and the start and end of the TCP segment of an unfragmented TCP packet."""
     if at is None:
         return None
     if data[at] >> 4 == 4:
@@ -217,14 +216,14 @@ def ip_payload(data: bytes, at: int | None) -> tuple[str, str, int, int] | None:
         if data[at + 9] != TCP or fragment & 0x3FFF:
             return None
         hosts, start = (data[at + 12 : at + 16], data[at + 16 : at + 20]), at + (data[at] & 15) * 4
-        end = at + size if size else len(data)  # none, where the network card cuts what is sent
+        end = at + size if size else len(data)  # The length is 0 with TCP segmentation offload.
     else:
         size, kind = struct.unpack_from(">4xHB", data, at)
         hosts, start = (data[at + 8 : at + 24], data[at + 24 : at + 40]), at + 40
         end = start + size if size else len(data)
-        while kind in EXTENSIONS:
+        while kind in IPV6_EXTENSIONS:
             kind, start = data[start], start + 8 + data[start + 1] * 8
         if kind != TCP:
             return None
-    source, target = (bracketed(str(ip_address(host))) for host in hosts)
-    return source, target, start, end
+    source, destination = (bracketed(str(ip_address(host))) for host in hosts)
+    return source, destination, start, end

@@ -1,9 +1,9 @@
-"""Both directions of one connection: which answer belongs to which request.
+"""The decoder of one connection, which matches responses to requests.
 
-A request goes on as it comes. An answer does, too, unless it may tell addresses (advertised.py): such a one is held until it
-is whole. What is no message of Kafka's passes unchanged, and is told of once.
+Requests are forwarded as their bytes arrive. So are responses, except that one with broker addresses is buffered until
+it is complete (address_rewriting.py). A stream that is not the Kafka protocol is forwarded unchanged and reported once.
 
-Brokers answer in the order of the requests; correlation ids tell which have no answer (Produce with acks=0).
+Brokers respond in request order, but not to Produce with acks=0, so responses are matched by correlation ID.
 """
 
 from __future__ import annotations
@@ -23,15 +23,17 @@ from wire.headers import FIRST_FLEXIBLE, parse_request_header
 from wire.runtime import varint
 
 PRODUCE, SASL_HANDSHAKE = 0, 17
-REQUEST_HEAD, ANSWER_HEAD = 8, 4  # key, version, correlation id
-HELD_BYTES = 64 * 1024 * 1024  # of an answer that may tell addresses
-MOST_OPEN = 10_000  # requests without an answer: no client has so many, and no broker takes them
-HIGHEST_VERSION = 50
+# A request starts with the API key, the version and the correlation ID; a response with the correlation ID.
+REQUEST_HEAD, RESPONSE_PREFIX_BYTES = 8, 4
+MAX_BUFFERED_BYTES = 64 * 1024 * 1024  # The largest response that is buffered for address rewriting.
+MAX_PENDING_REQUESTS = 10_000  # No real client has this many requests in flight.
+MAX_PLAUSIBLE_VERSION = 50
 UNKNOWN = -1
+NO_RESPONSE = "no answer"  # JSON output has this text.
 
 
 class Moment(NamedTuple):
-    """ms: since 1970. ns: for measuring. packet: its number in a capture, or 0."""
+    """A point in time: `ms` since the epoch, `ns` for measuring latency, and the packet number in a capture (or 0)."""
 
     ms: int
     ns: int
@@ -39,7 +41,7 @@ class Moment(NamedTuple):
 
 
 class Peers(NamedTuple):
-    """Who talks: the number of the connection, and HOST:PORT of both."""
+    """A connection's number, and the HOST:PORT of both ends."""
 
     number: int
     client: str
@@ -48,8 +50,13 @@ class Peers(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Exchange:
-    """A request and the answer to it. key: UNKNOWN for what is no request: a login without Kafka's frames, or an answer
-    whose request was not seen. answer: None: none came. notes: what a person should know."""
+    """A request and its response.
+
+    Attributes:
+        key: UNKNOWN for a raw SASL token, and for a response whose request was not seen.
+        response: None if none has arrived.
+        notes: Anomalies to show to the user.
+    """
 
     peers: Peers
     sent: Moment
@@ -67,7 +74,7 @@ class Exchange:
 
     @property
     def lacks_room(self) -> bool:
-        """There was too much at once for it to be kept whole."""
+        """Whether a message is incomplete because the memory budget was exhausted."""
         return any(copy is not None and copy.lacks_room for copy in (self.request, self.answer))
 
     def free(self) -> None:
@@ -77,227 +84,235 @@ class Exchange:
 
 
 class Audience:
-    """Who hears conversations; the threads of all connections call it. Exchanges are its own from `answered` on."""
+    """Receives the exchanges of all connections, from their threads. It owns an exchange from `on_response` on."""
 
     def asked(self, exchange: Exchange) -> None:
-        """A request is whole."""
+        """Handle a complete request."""
 
     def answered(self, exchange: Exchange) -> None:
-        """And now the answer, or none will come."""
+        """Handle an exchange whose response is complete or will never arrive, and free it."""
         exchange.free()
 
     def ended(self, peers: Peers, now: Moment) -> None:
-        """The connection is closed."""
+        """Handle the end of a connection."""
 
 
 class Conversation:
-    """say: gets what a person should know of the connection. place: where clients reach an address of the broker's; None:
-    answers stay as they are."""
+    """Decodes both directions of a connection and passes its exchanges to a listener.
+
+    Args:
+        report: Receives problems with the connection as a whole.
+        map_address: Rewrites broker addresses. If None, responses are not changed.
+    """
 
     def __init__(
         self,
         peers: Peers,
-        audience: Audience,
-        say: Callable[[str], None],
-        room: Room,
-        place: Place | None = None,
+        listener: Audience,
+        report: Callable[[str], None],
+        budget: Room,
+        map_address: Place | None = None,
     ) -> None:
         self._peers = peers
-        self._audience = audience
+        self._listener = listener
         self._now = Moment(0, 0)
-        self._say = say
-        self._room = room
-        self._place = place
-        self._requests = Cutter(REQUEST_HEAD, foreign_request)
-        self._answers = Cutter(ANSWER_HEAD, foreign_answer)
-        self._open: deque[Exchange] = deque()
-        self._asking = self._answering = Copy(0, room)
-        self._request = self._answer = Exchange(peers, Moment(0, 0), None)
-        self._is_asking = self._is_answering = False
-        self._held: list[bytes] | None = None
-        self._logs_in_bare = False
-        self._is_foreign = False
+        self._report = report
+        self._budget = budget
+        self._map_address = map_address
+        self._request_splitter = Cutter(REQUEST_HEAD, describe_foreign_request)
+        self._response_splitter = Cutter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
+        self._pending: deque[Exchange] = deque()
+        self._request_copy = self._response_copy = Copy(0, budget)
+        self._request_exchange = self._response_exchange = Exchange(peers, Moment(0, 0), None)
+        self._in_request = self._in_response = False
+        self._buffered: list[bytes] | None = None
+        self._expects_raw_sasl = False
+        self._is_undecodable = False
 
     @property
     def waits(self) -> bool:
-        """For an answer."""
-        return bool(self._open)
+        return bool(self._pending)
 
     def asked(self, data: bytes, now: Moment) -> None:
-        """Bytes that go to the broker."""
+        """Process bytes from the client."""
         self._now = now
-        if self._is_foreign:
+        if self._is_undecodable:
             return
         try:
-            for piece in self._requests.cut(data):
-                if piece.is_first:
-                    self._begin(piece, now)
-                self._asking.add(piece)
-                self._is_asking = not piece.is_last
-                if piece.is_last:
-                    self._request.sent = now
-                    self._asked_whole()
+            for chunk in self._request_splitter.cut(data):
+                if chunk.is_first:
+                    self._begin_request(chunk, now)
+                self._request_copy.add(chunk)
+                self._in_request = not chunk.is_last
+                if chunk.is_last:
+                    self._request_exchange.sent = now
+                    self._complete_request()
         except FrameError as error:
-            self._give_up(f"the client's side: {error}")
+            self._stop_decoding(f"cannot decode the client's data: {error}")
 
     def answered(self, data: bytes, now: Moment) -> bytes:
-        """What the client gets for bytes that come from the broker."""
+        """Process bytes from the broker, and return the bytes to forward to the client."""
         self._now = now
-        if self._is_foreign:
-            return self._kept_back() + data
-        passed: list[bytes] = []
+        if self._is_undecodable:
+            return self._take_buffered() + data
+        output: list[bytes] = []
         try:
-            for piece in self._answers.cut(data):
-                if piece.is_first:
-                    self._begin_answer(piece)
-                (passed if self._held is None else self._held).append(self._answering.add(piece))
-                self._is_answering = not piece.is_last
-                if piece.is_last:
-                    self._answer.answered = now
-                    passed.append(self._released(self._answer))
-                    self._audience.answered(self._answer)
+            for chunk in self._response_splitter.cut(data):
+                if chunk.is_first:
+                    self._begin_response(chunk)
+                (output if self._buffered is None else self._buffered).append(self._response_copy.add(chunk))
+                self._in_response = not chunk.is_last
+                if chunk.is_last:
+                    self._response_exchange.answered = now
+                    output.append(self._rewrite_buffered(self._response_exchange))
+                    self._listener.answered(self._response_exchange)
         except FrameError as error:
-            self._give_up(f"the broker's side: {error}")
-            passed.append(self._answers.rest())
-        return b"".join(passed) if len(passed) != 1 else passed[0]
+            self._stop_decoding(f"cannot decode the broker's data: {error}")
+            output.append(self._response_splitter.rest())
+        return b"".join(output) if len(output) != 1 else output[0]
 
     def resume_requests(self) -> None:
-        """Some bytes of the client's were not seen; the next ones begin a request."""
-        if self._is_asking and self._request in self._open:
-            self._open.remove(self._request)
-            self._request.free()
-        self._is_asking = False
-        self._requests = Cutter(REQUEST_HEAD, foreign_request)
+        """Resynchronize after a gap in the client's stream. The next bytes must start a request."""
+        if self._in_request and self._request_exchange in self._pending:
+            self._pending.remove(self._request_exchange)
+            self._request_exchange.free()
+        self._in_request = False
+        self._request_splitter = Cutter(REQUEST_HEAD, describe_foreign_request)
 
     def resume_answers(self) -> None:
-        """The same for the broker's."""
-        if self._is_answering:
-            self._answer.notes.append("a part of its answer was not seen")
-            self._audience.answered(self._answer)
-        self._is_answering = False
-        self._answers = Cutter(ANSWER_HEAD, foreign_answer)
+        """Resynchronize after a gap in the broker's stream. The next bytes must start a response."""
+        if self._in_response:
+            self._response_exchange.notes.append("part of the response was not captured")
+            self._listener.answered(self._response_exchange)
+        self._in_response = False
+        self._response_splitter = Cutter(RESPONSE_PREFIX_BYTES, describe_foreign_response)
 
     def awaits(self, correlation_id: int) -> bool:
-        """Whether an answer may begin so."""
-        return any(each.correlation_id == correlation_id for each in self._open)
+        """Return whether a request with this correlation ID awaits its response."""
+        return any(each.correlation_id == correlation_id for each in self._pending)
 
     def rest(self) -> bytes:
-        """The broker sends nothing more: what the client still gets."""
-        left = self._kept_back()
-        if self._is_answering:
-            self._is_answering = False
-            self._answer.notes.append("its answer is cut off")
-            self._audience.answered(self._answer)
-        return left
+        """Handle the end of the broker's stream, and return the bytes that were still buffered for the client."""
+        buffered = self._take_buffered()
+        if self._in_response:
+            self._in_response = False
+            self._response_exchange.notes.append("the response is truncated")
+            self._listener.answered(self._response_exchange)
+        return buffered
 
     def end(self) -> None:
-        """Both sides are gone."""
+        """Report the requests that have no response, and then the end of the connection."""
         self.rest()
-        for exchange in self._open:
-            exchange.notes.append("no answer")
-            self._audience.answered(exchange)
-        self._open.clear()
-        self._audience.ended(self._peers, self._now)
+        for exchange in self._pending:
+            exchange.notes.append(NO_RESPONSE)
+            self._listener.answered(exchange)
+        self._pending.clear()
+        self._listener.ended(self._peers, self._now)
 
-    def _kept_back(self) -> bytes:
-        """What the client has not got yet."""
-        left = b"".join(self._held or ()) + self._answers.rest()
-        self._held = None
-        return left
+    def _take_buffered(self) -> bytes:
+        """Remove and return the bytes that have not been forwarded to the client yet."""
+        buffered = b"".join(self._buffered or ()) + self._response_splitter.rest()
+        self._buffered = None
+        return buffered
 
-    def _give_up(self, why: str) -> None:
-        self._is_foreign = True
-        self._say(f"{self._peers.client}: {why}; its bytes pass unread")
+    def _stop_decoding(self, reason: str) -> None:
+        self._is_undecodable = True
+        self._report(f"{self._peers.client}: {reason}; forwarding it unchanged")
 
-    def _begin(self, piece: MessagePiece, now: Moment) -> None:
-        head = piece.data[LENGTH_BYTES:]
+    def _begin_request(self, chunk: MessagePiece, now: Moment) -> None:
+        head = chunk.data[LENGTH_BYTES:]
         key = int.from_bytes(head[:2], "big", signed=True)
         version = int.from_bytes(head[2:4], "big", signed=True)
-        self._asking = self._copy(key, version, REQUEST, piece.size)
-        made = self._request = Exchange(self._peers, now, self._asking)
-        if piece.size >= REQUEST_HEAD and not (self._logs_in_bare and not is_plausible(key, version)):
-            made.key, made.version = key, version
-            made.correlation_id = int.from_bytes(head[4:8], "big", signed=True)
-            self._logs_in_bare = key == SASL_HANDSHAKE and version == 0
-        self._open.append(made)
-        if len(self._open) > MOST_OPEN:
-            forgotten = self._open.popleft()
-            forgotten.notes.append("no answer")
-            self._audience.answered(forgotten)
+        self._request_copy = self._new_copy(key, version, REQUEST, chunk.size)
+        exchange = self._request_exchange = Exchange(self._peers, now, self._request_copy)
+        if chunk.size >= REQUEST_HEAD and not (
+            self._expects_raw_sasl and not is_request_header(key, version)
+        ):
+            exchange.key, exchange.version = key, version
+            exchange.correlation_id = int.from_bytes(head[4:8], "big", signed=True)
+            self._expects_raw_sasl = key == SASL_HANDSHAKE and version == 0
+        self._pending.append(exchange)
+        if len(self._pending) > MAX_PENDING_REQUESTS:
+            oldest = self._pending.popleft()
+            oldest.notes.append(NO_RESPONSE)
+            self._listener.answered(oldest)
 
-    def _asked_whole(self) -> None:
-        exchange = self._request
-        self._audience.asked(exchange)
-        wants = exchange.key != PRODUCE or wants_answer(exchange.version, self._asking.data)
-        if not wants and exchange in self._open:  # else there is one nevertheless
-            self._open.remove(exchange)
-            self._audience.answered(exchange)
+    def _complete_request(self) -> None:
+        exchange = self._request_exchange
+        self._listener.asked(exchange)
+        has_response = exchange.key != PRODUCE or wants_answer(exchange.version, self._request_copy.data)
+        # If the request is no longer pending, the broker has already responded despite acks=0.
+        if not has_response and exchange in self._pending:
+            self._pending.remove(exchange)
+            self._listener.answered(exchange)
 
-    def _begin_answer(self, piece: MessagePiece) -> None:
+    def _begin_response(self, chunk: MessagePiece) -> None:
         correlation_id = int.from_bytes(
-            piece.data[LENGTH_BYTES : LENGTH_BYTES + ANSWER_HEAD], "big", signed=True
+            chunk.data[LENGTH_BYTES : LENGTH_BYTES + RESPONSE_PREFIX_BYTES], "big", signed=True
         )
-        exchange = self._answer = self._taken(correlation_id)
-        exchange.answer = self._answering = self._copy(exchange.key, exchange.version, ANSWER, piece.size)
-        if self._place is not None and may_tell_addresses(exchange.key, exchange.version):
-            if isinstance(self._answering, Outline):
-                pass  # it sees to it
-            elif piece.size <= HELD_BYTES:
-                self._held = []
+        exchange = self._response_exchange = self._pop_request(correlation_id)
+        exchange.answer = self._response_copy = self._new_copy(
+            exchange.key, exchange.version, ANSWER, chunk.size
+        )
+        if self._map_address is not None and may_tell_addresses(exchange.key, exchange.version):
+            if isinstance(self._response_copy, Outline):
+                pass  # An outline hides the addresses itself.
+            elif chunk.size <= MAX_BUFFERED_BYTES:
+                self._buffered = []
             else:
-                exchange.notes.append("too large to change the addresses in it: clients may leave the tap")
+                exchange.notes.append(
+                    "the response is too large to rewrite its addresses; clients may bypass the tap"
+                )
 
-    def _copy(self, key: int, version: int, which: int, size: int) -> Copy:
-        largest = self._room.largest if which == REQUEST else min(self._room.largest, COPIED_BYTES)
-        if size > largest and has_outline(key, version, which):
-            return Outline(key, version, which, size, self._room)
-        return Copy(size, self._room)
+    def _new_copy(self, key: int, version: int, direction: int, size: int) -> Copy:
+        max_bytes = self._budget.largest if direction == REQUEST else min(self._budget.largest, COPIED_BYTES)
+        if size > max_bytes and has_outline(key, version, direction):
+            return Outline(key, version, direction, size, self._budget)
+        return Copy(size, self._budget)
 
-    def _taken(self, correlation_id: int) -> Exchange:
-        """The request with this answer."""
-        for at, exchange in enumerate(self._open):
+    def _pop_request(self, correlation_id: int) -> Exchange:
+        """Remove and return the request that a response belongs to, or return a placeholder."""
+        for at, exchange in enumerate(self._pending):
             if exchange.correlation_id == correlation_id or exchange.key == UNKNOWN:
-                del self._open[at]
+                del self._pending[at]
                 return exchange
-        made = Exchange(self._peers, Moment(0, 0), None)
-        made.correlation_id = correlation_id
-        return made
+        exchange = Exchange(self._peers, Moment(0, 0), None)
+        exchange.correlation_id = correlation_id
+        return exchange
 
-    def _released(self, exchange: Exchange) -> bytes:
-        """An answer that was held, with the addresses that clients are to see."""
-        if self._held is None:
+    def _rewrite_buffered(self, exchange: Exchange) -> bytes:
+        """Return the buffered response, if any, with its addresses rewritten."""
+        if self._buffered is None:
             return b""
-        held, self._held = b"".join(self._held), None
-        assert self._place is not None
+        buffered, self._buffered = b"".join(self._buffered), None
+        assert self._map_address is not None
         try:
-            return rewritten(exchange.key, exchange.version, held, self._place)
+            return rewritten(exchange.key, exchange.version, buffered, self._map_address)
         except WireError as error:
-            exchange.notes.append(f"not read: {error}; clients may leave the tap")
-            return held
+            exchange.notes.append(f"cannot rewrite the addresses: {error}; clients may bypass the tap")
+            return buffered
 
 
-def foreign_request(first: bytes) -> str:
-    found = foreign_protocol(first)
-    if "TLS" in found:
-        return (
-            "it speaks TLS; let it connect in the clear, and give --upstream-config if the broker wants TLS"
-        )
-    return found
+def describe_foreign_request(first: bytes) -> str:
+    description = foreign_protocol(first)
+    if "TLS" in description:
+        return "the client uses TLS; configure it for PLAINTEXT, and pass --upstream-config if the broker requires TLS"
+    return description
 
 
-def foreign_answer(first: bytes) -> str:
+def describe_foreign_response(first: bytes) -> str:
     if first.startswith(TLS_ALERT):
-        return "it speaks TLS; give the tap --upstream-config FILE with security.protocol=SSL"
-    return "it is HTTP, and no broker" if first == b"HTTP" else ""
+        return "the broker requires TLS; pass --upstream-config FILE with security.protocol=SSL"
+    return "it is an HTTP server, not a Kafka broker" if first == b"HTTP" else ""
 
 
-def is_plausible(key: int, version: int) -> bool:
-    """Whether a request may begin so; else it is a token of a login."""
-    return key in FIRST_FLEXIBLE and 0 <= version <= HIGHEST_VERSION
+def is_request_header(key: int, version: int) -> bool:
+    """Return whether these values can start a request header, as opposed to a raw SASL token."""
+    return key in FIRST_FLEXIBLE and 0 <= version <= MAX_PLAUSIBLE_VERSION
 
 
 def wants_answer(version: int, request: bytes) -> bool:
-    """Whether a Produce request does: its acks are not 0. What cannot be read is taken for one that does."""
+    """Return whether a Produce request has acks other than 0. Assume that a malformed one does."""
     try:
         _, at = parse_request_header(request)
         if version >= FIRST_FLEXIBLE[PRODUCE]:

@@ -1,4 +1,4 @@
-"""Secrets in messages: passwords, proofs of logins, tokens, and values of settings that may be one."""
+"""Redaction of the secrets in messages: passwords, SASL tokens, delegation tokens and sensitive config values."""
 
 from __future__ import annotations
 
@@ -10,47 +10,47 @@ from pykbroker.config.group import GROUP
 from pykbroker.config.topic import TOPIC
 
 HIDDEN = "(hidden)"
-SECRETS = {
+SECRET_FIELDS = {
     36: ("auth_bytes",),  # SaslAuthenticate
     38: ("hmac",),  # CreateDelegationToken
     39: ("hmac",),
     40: ("hmac",),
     41: ("hmac",),
     51: ("salt", "salted_password"),  # AlterUserScramCredentials
-    58: ("request_data", "response_data"),  # Envelope: any request of a client's
-    59: ("unaligned_records",),  # FetchSnapshot: all metadata, with users and tokens
+    58: ("request_data", "response_data"),  # Envelope can wrap any client request.
+    59: ("unaligned_records",),  # FetchSnapshot returns all metadata, including credentials.
 }
-"""API key -> fields of bytes."""
-WITH_SETTINGS = frozenset((19, 32, 33, 44))
+"""The secret byte fields of each API key."""
+APIS_WITH_CONFIGS = frozenset((19, 32, 33, 44))
 """CreateTopics, DescribeConfigs, AlterConfigs, IncrementalAlterConfigs."""
 FETCH = 1
 METADATA_TOPIC, METADATA_TOPIC_ID = "__cluster_metadata", bytes(15) + b"\1"
 
 
 def has_secrets(key: int) -> bool:
-    return key in SECRETS or key in WITH_SETTINGS
+    return key in SECRET_FIELDS or key in APIS_WITH_CONFIGS
 
 
 def hide(key: int, body: Any) -> bool:
-    """Takes the secrets out of a request or an answer. Whether there were any."""
+    """Remove the secrets from a request or response body in place, and return whether there were any."""
     if key == FETCH:
-        return drop_records(body, is_metadata)
+        return drop_records(body, is_metadata_topic)
     if not has_secrets(key):
         return False
-    found = False
+    changed = False
     for struct in structs_in(body):
-        for name in SECRETS.get(key, ()):
+        for name in SECRET_FIELDS.get(key, ()):
             if getattr(struct, name, None):
                 setattr(struct, name, HIDDEN.encode())
-                found = True
-        if key in WITH_SETTINGS and getattr(struct, "value", None) and is_secret(struct.name):
+                changed = True
+        if key in APIS_WITH_CONFIGS and getattr(struct, "value", None) and is_sensitive(struct.name):
             struct.value = HIDDEN
-            found = True
-    return found
+            changed = True
+    return changed
 
 
 def structs_in(struct: Any) -> Iterator[Any]:
-    """Itself, and all in its lists."""
+    """Yield a struct and, recursively, the structs in its arrays."""
     yield struct
     for field in struct._group.fields:
         value = getattr(struct, field.name)
@@ -60,25 +60,25 @@ def structs_in(struct: Any) -> Iterator[Any]:
                     yield from structs_in(row)
 
 
-def is_secret(setting: str) -> bool:
-    """Whoever makes up a setting may keep a password in it: what nobody knows is one."""
+def is_sensitive(setting: str) -> bool:
+    """Return whether a setting is sensitive. An unknown setting could hold a password, so it counts as sensitive."""
     if setting in TOPIC or setting in GROUP:
         return False
     known = base_setting(setting)
     return known is None or known.sensitive
 
 
-def drop_records(body: Any, is_chosen: Callable[[Any], bool] = lambda topic: True) -> bool:
-    """Out of the answer to a fetch. Whether there were any."""
-    found = False
-    for topic in filter(is_chosen, getattr(body, "responses", ())):
+def drop_records(body: Any, is_selected: Callable[[Any], bool] = lambda topic: True) -> bool:
+    """Remove the records from a fetch response in place, and return whether there were any."""
+    changed = False
+    for topic in filter(is_selected, getattr(body, "responses", ())):
         for partition in getattr(topic, "partitions", ()):
             if getattr(partition, "records", None):
                 partition.records = b""
-                found = True
-    return found
+                changed = True
+    return changed
 
 
-def is_metadata(topic: Any) -> bool:
-    """KRaft's own topic, which has the users and tokens."""
+def is_metadata_topic(topic: Any) -> bool:
+    """Return whether this is the KRaft metadata topic, whose records include credentials and tokens."""
     return bool(topic.topic == METADATA_TOPIC or topic.topic_id == METADATA_TOPIC_ID)

@@ -1,4 +1,4 @@
-"""Reads and replaces the body of a message. which: 0 of a request, 1 of an answer."""
+"""Access to the body of an encoded message. `direction` is 0 for a request and 1 for a response."""
 
 from __future__ import annotations
 
@@ -12,18 +12,19 @@ API_VERSIONS = 18
 UNSUPPORTED = ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
 
 
-def body_at(key: int, which: int, version: int, data: bytes, begin: int = 0) -> tuple[int, int]:
-    """Where it stands, and its version: to ApiVersions in one that it does not know, a broker answers in 0.
+def body_at(key: int, direction: int, version: int, data: bytes, begin: int = 0) -> tuple[int, int]:
+    """Return the position and the version of the body, or raise WireError.
 
-    version: of the request. begin: of the message. Raises: WireError.
+    `version` is the request's, and `begin` is where the message starts in `data`. A broker responds with version 0 to
+    an ApiVersions request whose version it does not support.
     """
-    if which == 0:
+    if direction == 0:
         return parse_request_header(data)[1], version
     _, start = parse_response_header(key, version, data, begin)
     return start, 0 if key == API_VERSIONS and data[start : start + 2] == UNSUPPORTED else version
 
 
-def with_body(key: int, which: int, version: int, data: bytes, body: Any, begin: int = 0) -> list[bytes]:
-    """The parts of the message with another one. Raises: WireError."""
-    start, version = body_at(key, which, version, data, begin)
-    return [data[begin:start], *map(bytes, apis()[key][which].build(version, body))]
+def with_body(key: int, direction: int, version: int, data: bytes, body: Any, begin: int = 0) -> list[bytes]:
+    """Return the parts of the message with its original header and a new body, or raise WireError."""
+    start, version = body_at(key, direction, version, data, begin)
+    return [data[begin:start], *map(bytes, apis()[key][direction].build(version, body))]

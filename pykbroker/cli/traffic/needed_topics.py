@@ -1,4 +1,4 @@
-"""Which topics a recording needs, since its clients found them there, and of which ones it deletes something."""
+"""The topics that must exist before a replay, and those whose data the replay would delete."""
 
 from __future__ import annotations
 
@@ -21,62 +21,75 @@ DELETE_TOPICS, DELETE_RECORDS = 20, 21
 
 
 class Uses(NamedTuple):
-    """needed: topic -> partitions, as they were before the recording began. deleted: topics, or those that lose records."""
+    """How a recording uses topics.
+
+    Attributes:
+        required: The partition count of each topic that existed before the recording began.
+        deleted: The topics named in DeleteTopics and DeleteRecords requests.
+    """
 
     needed: Mapping[str, int]
     deleted: Collection[str]
 
 
 def uses_of(events: Iterable[Event]) -> Uses:
-    """Raises: WireError, NoRecording."""
+    """Scan a recording. Raise WireError or `InvalidRecordingError` if it is corrupt."""
     names = Names()
     deleted: dict[str, None] = {}
-    known: dict[str, int] = {}  # as they are first spoken of; 0: it was not there, or is made by a client
+    # Partition counts at first mention; 0 if the topic is internal, did not exist, or is created by a client.
+    known: dict[str, int] = {}
     used: dict[str, None] = {}
-    open_: dict[tuple[int, int], RecordedRequest] = {}
+    pending: dict[tuple[int, int], RecordedRequest] = {}
     for event in events:
         if event.kind == REQUEST:
-            asked = RecordedRequest(event)
-            body = asked.body()
-            if asked.key == CREATE_TOPICS:
+            request = RecordedRequest(event)
+            body = request.body()
+            if request.key == CREATE_TOPICS:
                 for row in body.topics:
                     known.setdefault(row.name, 0)
-            spoken_of = dict.fromkeys(place.topic for place in places(body, names))
-            used.update(spoken_of)
-            if asked.key in (DELETE_TOPICS, DELETE_RECORDS):
-                deleted.update(spoken_of)
-            if asked.key == METADATA:
-                open_[event.connection, asked.correlation_id] = asked
+            named = dict.fromkeys(each.topic for each in places(body, names))
+            used.update(named)
+            if request.key in (DELETE_TOPICS, DELETE_RECORDS):
+                deleted.update(named)
+            if request.key == METADATA:
+                pending[event.connection, request.correlation_id] = request
         elif event.kind == ANSWER:
-            found = open_.pop((event.connection, int.from_bytes(event.data[:4], "big", signed=True)), None)
-            if found is not None:
-                found.recorded = event.data
-                answer = found.recorded_answer()
-                names.learn(answer)
-                for topic in answer.topics:
+            metadata_request = pending.pop(
+                (event.connection, int.from_bytes(event.data[:4], "big", signed=True)), None
+            )
+            if metadata_request is not None:
+                metadata_request.recorded = event.data
+                response = metadata_request.recorded_answer()
+                names.learn(response)
+                for topic in response.topics:
                     known.setdefault(topic.name, 0 if topic.is_internal else len(topic.partitions))
     return Uses({name: known[name] for name in used if known.get(name)}, deleted)
 
 
 def lost_topics(cluster: Cluster, deleted: Collection[str]) -> list[str]:
-    """Those of them that the cluster has now."""
-    there = {topic.name for topic in all_topics(cluster)} if deleted else set()
-    return [name for name in deleted if name in there]
+    """Return those of the given topics that the cluster has."""
+    existing = {topic.name for topic in all_topics(cluster)} if deleted else set()
+    return [name for name in deleted if name in existing]
 
 
-def prepare(cluster: Cluster, needed: Mapping[str, int]) -> Iterator[str]:
-    """Makes those that are missing, and waits for their leaders. Tells of them, and of those that are smaller now."""
-    there = {topic.name: len(topic.partitions) for topic in all_topics(cluster)} if needed else {}
-    missing = needed.keys() - there.keys()
-    for name, partitions in needed.items():
-        had = f"the recorded broker had it with {counted(partitions, 'partition')}"
+def prepare(cluster: Cluster, required: Mapping[str, int]) -> Iterator[str]:
+    """Create the missing topics and wait for their leaders. Yield a message for each, and for each with too few
+    partitions.
+    """
+    existing = {topic.name: len(topic.partitions) for topic in all_topics(cluster)} if required else {}
+    missing = required.keys() - existing.keys()
+    for name, partitions in required.items():
+        recorded_count = counted(partitions, "partition")
         if name in missing:
-            made = create_topic(cluster, name, partitions, None)
-            require_success(made, name)
-            yield f"topic {name} is made: {had}"
-        elif there[name] < partitions:
-            yield f"topic {name} has only {counted(there[name], 'partition')}: {had}"
+            result = create_topic(cluster, name, partitions, None)
+            require_success(result, name)
+            yield f"created topic {name} with {recorded_count}, as on the recorded broker"
+        elif existing[name] < partitions:
+            actual_count = counted(existing[name], "partition")
+            yield f"topic {name} has only {actual_count}, but had {recorded_count} on the recorded broker"
     for _ in attempts():
-        led = {row.name for row in all_topics(cluster) if all(each.leader_id >= 0 for each in row.partitions)}
-        if missing <= led:
+        with_leaders = {
+            row.name for row in all_topics(cluster) if all(each.leader_id >= 0 for each in row.partitions)
+        }
+        if missing <= with_leaders:
             break

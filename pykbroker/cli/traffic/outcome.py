@@ -1,4 +1,4 @@
-"""What came of a replay: which answers differ from the recorded ones in their errors."""
+"""The result of a replay: the responses whose errors differ from the recorded ones."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from pykbroker.text.words import counted
 from wire.contents import errors_in
 from wire.errors import ErrorCode
 
-MOST_DIFFERENCES = 1000
-PASSING = {
+MAX_DIFFERENCES = 1000
+TRANSIENT_ERRORS = {
     ErrorCode.LEADER_NOT_AVAILABLE.name,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS.name,
     ErrorCode.COORDINATOR_NOT_AVAILABLE.name,
@@ -19,43 +19,49 @@ PASSING = {
     ErrorCode.REBALANCE_IN_PROGRESS.name,
     ErrorCode.CONCURRENT_TRANSACTIONS.name,
 }
-"""What a client asks again for, until it is ready: it is no difference if it is ready at once."""
+"""Errors that clients retry. A replayed request that succeeds without them does not count as a difference."""
 
 
 class ReplayOutcome:
-    """requests: how many were sent; left_out: that are not in the recording; same: answers with the recorded errors."""
+    """Counts the requests that were sent or skipped, and the responses with the same or different errors."""
 
     def __init__(self) -> None:
         self.requests = self.left_out = self.same = self.different = 0
         self._rows: dict[tuple[int, str, str], dict[str, Any]] = {}
 
-    def compare(self, key: int, ms: float, recorded: Any, answered: Any) -> None:
-        """answered: an answer, or why there is none."""
-        was = errors_told(recorded)
-        now = answered if isinstance(answered, str) else errors_told(answered)
-        if now in (was, errors_told(recorded, PASSING)):
+    def compare(self, key: int, ms: float, recorded: Any, actual: Any) -> None:
+        """Compare the errors of two responses. If there is no actual response, `actual` is the reason."""
+        recorded_errors = format_errors(recorded)
+        actual_errors = actual if isinstance(actual, str) else format_errors(actual)
+        if actual_errors in (recorded_errors, format_errors(recorded, TRANSIENT_ERRORS)):
             self.same += 1
             return
         self.different += 1
-        row = self._rows.get((key, was, now))
-        if row is None and len(self._rows) < MOST_DIFFERENCES:
-            row = {"api": name_of(key), "recorded": was, "now": now, "answers": 0, "first_ms": round(ms)}
-            self._rows[key, was, now] = row
+        row = self._rows.get((key, recorded_errors, actual_errors))
+        if row is None and len(self._rows) < MAX_DIFFERENCES:
+            row = {
+                "api": name_of(key),
+                "recorded": recorded_errors,
+                "now": actual_errors,
+                "answers": 0,
+                "first_ms": round(ms),
+            }
+            self._rows[key, recorded_errors, actual_errors] = row
         if row is not None:
             row["answers"] += 1
 
     def told(self) -> str:
         parts = [f"{counted(self.requests, 'request')} sent"]
-        parts.append(f"{counted(self.different, 'answer')} with other errors than when it was recorded")
+        parts.append(f"{counted(self.different, 'response')} with different errors than recorded")
         if self.left_out:
-            parts.append(f"{counted(self.left_out, 'request')} not in the recording")
+            parts.append(f"{counted(self.left_out, 'request')} skipped (omitted from the recording)")
         return "; ".join(parts)
 
     def rows(self) -> list[Mapping[str, Any]]:
-        """Of the table: those that differ, in the order of the recording."""
+        """Return the table of differences, in the order of the recording."""
         return [*self._rows.values()]
 
 
-def errors_told(answer: Any, but: Set[str] = frozenset()) -> str:
-    """Names of errors, in alphabetical order."""
-    return ", ".join(sorted({*errors_in(answer)} - but)) or "no error"
+def format_errors(response: Any, ignored: Set[str] = frozenset()) -> str:
+    """Return the names of a response's errors, sorted and comma-separated."""
+    return ", ".join(sorted({*errors_in(response)} - ignored)) or "no error"

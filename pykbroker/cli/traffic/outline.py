@@ -1,11 +1,11 @@
-"""A message with so many records that nobody should hold them: all else of it is kept, while its bytes pass.
+"""A streaming parser for Produce and fetch messages that are too large to copy.
 
-The walk goes over the Struct to which the declaration resolves, and asks for the bytes that it needs next, however few of
-them have come. Batches are counted by their headers.
+An *outline* is the message without its records. The parser is a generator that walks the message's `construct` schema
+and yields how many bytes it needs next, so it works with chunks of any size. It counts records from the batch headers.
 
-Nor can such an answer wait until it is whole for its addresses to be changed, for then its length would change. The one
-field with addresses, which tells where new leaders are, gets the number of a field that no client knows. Clients then ask
-for the metadata, as those do that are older than the field.
+Such a response cannot be buffered, and rewriting its addresses would change the length that was already forwarded. So
+the parser changes the tag of `node_endpoints`, its only field with addresses, to one that no client knows. Clients then
+find a new leader with a Metadata request, as they did before that field existed.
 """
 
 from __future__ import annotations
@@ -26,31 +26,31 @@ from wire.records.batch import HEADER_SIZE, MAGIC_V2, read_header
 from wire.runtime import uvarint
 
 OUTLINE_BYTES = 256 * 1024
-TOO_MUCH = "there is too much beside the records"
+TOO_LARGE = f"the message exceeds {OUTLINE_BYTES} bytes without its records"
 UNKNOWN_TAG = 127
 REQUEST, ANSWER = 0, 1
-WITH_RECORDS = {(0, REQUEST), (1, ANSWER), (78, ANSWER)}
+MESSAGES_WITH_RECORDS = {(0, REQUEST), (1, ANSWER), (78, ANSWER)}
 """Produce, Fetch, ShareFetch."""
 
-Steps = Generator[int, bytes, None]
-"""Yields how many bytes it needs, and gets them; of a negative number it needs none, and they pass."""
+Parser = Generator[int, bytes, None]
+"""A parser. It yields n to receive the next n bytes, or -n to skip them."""
 
 
-def has_outline(key: int, version: int, which: int) -> bool:
-    return (key, which) in WITH_RECORDS and version in apis()[key][which].versions
+def has_outline(key: int, version: int, direction: int) -> bool:
+    return (key, direction) in MESSAGES_WITH_RECORDS and version in apis()[key][direction].versions
 
 
 class Outline(Copy):
-    """data: the message without records. records, record_bytes: how many it has. It is whole when it was read to its end."""
+    """A copy of a message without its records, which it only counts. It is complete once the parser has reached the end."""
 
-    def __init__(self, key: int, version: int, which: int, size: int, room: Room) -> None:
-        super().__init__(size, room)
+    def __init__(self, key: int, version: int, direction: int, size: int, budget: Room) -> None:
+        super().__init__(size, budget)
         self._part = b""
-        self._kept = 0
-        self._replacement: int | None = None
-        self._steps = self._message(key, version, which)
-        self._need: int | None = next(self._steps)
-        self.lacks_room = not room.take(OUTLINE_BYTES)
+        self._kept_bytes = 0
+        self._replacement_tag: int | None = None
+        self._parser = self._message(key, version, direction)
+        self._need: int | None = next(self._parser)
+        self.lacks_room = not budget.take(OUTLINE_BYTES)
         if not self.lacks_room:
             self._taken = OUTLINE_BYTES
 
@@ -58,58 +58,60 @@ class Outline(Copy):
     def is_whole(self) -> bool:
         return self._need == 0 and not self.lacks_room
 
-    def add(self, piece: MessagePiece) -> bytes:
-        data, at = piece.data, LENGTH_BYTES if piece.is_first else 0
+    def add(self, chunk: MessagePiece) -> bytes:
+        data, at = chunk.data, LENGTH_BYTES if chunk.is_first else 0
         while self._need and at < len(data):
             if self._need < 0:
                 step = min(-self._need, len(data) - at)
                 self._need += step
                 at += step
                 if not self._need:
-                    self._go(b"")
+                    self._advance(b"")
                 continue
             step = min(self._need - len(self._part), len(data) - at)
             self._part += data[at : at + step]
             at += step
             if len(self._part) == self._need:
                 part, self._part = self._part, b""
-                self._go(part)
-                if self._replacement is not None:
-                    data = b"".join((data[: at - 1], bytes((self._replacement,)), data[at:]))
-                    self._replacement = None
+                self._advance(part)
+                if self._replacement_tag is not None:
+                    data = b"".join((data[: at - 1], bytes((self._replacement_tag,)), data[at:]))
+                    self._replacement_tag = None
         return data
 
-    def _go(self, part: bytes) -> None:
+    def _advance(self, part: bytes) -> None:
         try:
-            self._need = self._steps.send(part)
+            self._need = self._parser.send(part)
         except StopIteration:
             self._need = 0
         except WireError:
             self._need = None
 
-    def _message(self, key: int, version: int, which: int) -> Steps:
-        if which == REQUEST:
+    def _message(self, key: int, version: int, direction: int) -> Parser:
+        if direction == REQUEST:
             yield from self._struct(RequestHeader.struct(request_header_version(key, version)))
         else:
             yield from self._struct(ResponseHeader.struct(response_header_version(key, version)))
-        yield from self._struct(apis()[key][which].struct(version), is_top=True)
+        yield from self._struct(apis()[key][direction].struct(version), is_top=True)
 
-    def _struct(self, tree: GroupStruct, is_top: bool = False) -> Steps:
+    def _struct(self, tree: GroupStruct, is_top: bool = False) -> Parser:
         for sub in tree.subcons:
             if isinstance(sub.subcon, TagSection):
                 yield from self._tags(sub.subcon, is_top)
             else:
                 yield from self._value(sub.subcon)
 
-    def _value(self, con: Any) -> Steps:
+    def _value(self, con: Any) -> Parser:
         if isinstance(con, FormatField):
             yield from self._keep(con.length)
         elif isinstance(con, Uuid):
             yield from self._keep(16)
         elif isinstance(con, Records):
             length = yield from self._length(con, is_kept=False)
-            left = min(length, 0)  # null stays null
-            self._note(uvarint(left + 1) if con.compact else left.to_bytes(4, "big", signed=True))
+            new_length = min(length, 0)  # Null records stay null, and others become empty.
+            self._append(
+                uvarint(new_length + 1) if con.compact else new_length.to_bytes(4, "big", signed=True)
+            )
             yield from self._batches(max(length, 0))
         elif isinstance(con, Array):
             count = yield from self._length(con)
@@ -125,38 +127,38 @@ class Outline(Copy):
         else:
             yield from self._struct(con)
 
-    def _tags(self, section: TagSection, is_top: bool) -> Steps:
+    def _tags(self, section: TagSection, is_top: bool) -> Parser:
         count = yield from self._varint()
         for _ in range(count):
             tag = yield from self._varint()
             known = section.by_tag.get(tag)
             if is_top and count == 1 and known is not None and known.name == "node_endpoints":
-                self._replacement = UNKNOWN_TAG
+                self._replacement_tag = UNKNOWN_TAG
             size = yield from self._varint()
             yield from self._keep(size)
 
-    def _batches(self, left: int) -> Steps:
-        self.record_bytes += left
-        while left >= HEADER_SIZE:
+    def _batches(self, remaining: int) -> Parser:
+        self.record_bytes += remaining
+        while remaining >= HEADER_SIZE:
             header = read_header((yield HEADER_SIZE))
-            left -= HEADER_SIZE
+            remaining -= HEADER_SIZE
             rest = header.size - HEADER_SIZE
-            if header.magic != MAGIC_V2 or not 0 <= rest <= left:
-                break  # an old message, or a last batch that is cut off
+            if header.magic != MAGIC_V2 or not 0 <= rest <= remaining:
+                break  # This is a legacy message or a truncated last batch.
             self.records += header.count
-            left -= rest
+            remaining -= rest
             if rest:
                 yield -rest
-        if left:
-            yield -left
+        if remaining:
+            yield -remaining
 
     def _length(self, con: Sized, is_kept: bool = True) -> Generator[int, bytes, int]:
-        """-1: null."""
+        """Parse a length prefix, which is -1 for null."""
         if con.compact:
             return (yield from self._varint(is_kept)) - 1
         data = yield con.classic_length.length
         if is_kept:
-            self._note(data)
+            self._append(data)
         return int.from_bytes(data, "big", signed=True)
 
     def _varint(self, is_kept: bool = True) -> Generator[int, bytes, int]:
@@ -164,27 +166,27 @@ class Outline(Copy):
         while True:
             data = yield 1
             if is_kept:
-                self._note(data)
+                self._append(data)
             value |= (data[0] & 0x7F) << shift
             shift += 7
             if data[0] < 0x80:
                 return value
             if shift > 28:
-                raise WireError("a varint goes on after its fifth byte")
+                raise WireError("a varint is longer than five bytes")
 
     def _keep(self, count: int) -> Generator[int, bytes, bytes]:
         if not count:
             return b""
         if count > OUTLINE_BYTES:
-            raise WireError(TOO_MUCH)
+            raise WireError(TOO_LARGE)
         data = yield count
-        self._note(data)
+        self._append(data)
         return data
 
-    def _note(self, data: bytes) -> None:
-        """Raises: WireError where that is too much for an outline."""
-        self._kept += len(data)
-        if self._kept > OUTLINE_BYTES:
-            raise WireError(TOO_MUCH)
+    def _append(self, data: bytes) -> None:
+        """Append bytes to the outline, or raise WireError if it would exceed its limit."""
+        self._kept_bytes += len(data)
+        if self._kept_bytes > OUTLINE_BYTES:
+            raise WireError(TOO_LARGE)
         if not self.lacks_room:
             self._pieces.append(data)

@@ -1,7 +1,8 @@
-"""One connection through a tap: its two sockets, waited for together in one thread.
+"""The forwarding of one proxied connection, with one thread for both sockets.
 
-Nothing is read from one side before the other has taken all that came. So a slow reader slows down its own peer, as it does
-without a tap, and no more is held than one piece for each direction, and an answer whose addresses change.
+The relay reads from one side only after the other side has accepted all earlier data. So a slow reader applies
+backpressure to its peer, as it does without a proxy. The relay holds at most one chunk per direction, plus a response
+whose addresses it rewrites.
 """
 
 from __future__ import annotations
@@ -15,68 +16,68 @@ from pykbroker.cli.traffic.conversation import Conversation, Moment
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.readiness import POLLIN, POLLOUT, poll
 
-PIECE_BYTES = 256 * 1024
-NOTHING = memoryview(b"")
+CHUNK_BYTES = 256 * 1024
+EMPTY = memoryview(b"")
 
 
 class End:
-    """A socket that never waits. is_tls: it cannot be ended in one direction alone."""
+    """A non-blocking TCP or TLS socket."""
 
     def __init__(self, stream: socket.socket) -> None:
         stream.setblocking(False)
         self.stream = stream
         self.is_tls = hasattr(stream, "pending")
-        self._not_now: tuple[type[OSError], ...] = (BlockingIOError,)
+        self._would_block: tuple[type[OSError], ...] = (BlockingIOError,)
         if self.is_tls:
             from ssl import SSLWantReadError, SSLWantWriteError
 
-            self._not_now = SSLWantReadError, SSLWantWriteError
+            self._would_block = SSLWantReadError, SSLWantWriteError
 
     def receive(self) -> bytes | None:
-        """None: nothing has come; b"": nothing will come any more, whatever the reason."""
+        """Return the available bytes, None if there are none yet, or b"" after the end of the stream or an error."""
         try:
-            return self.stream.recv(PIECE_BYTES)
-        except self._not_now:
+            return self.stream.recv(CHUNK_BYTES)
+        except self._would_block:
             return None
         except OSError:
             return b""
 
     def send(self, data: memoryview) -> int:
-        """How many bytes were taken. Raises: OSError when the peer is gone."""
+        """Return the number of bytes sent. Raise OSError if the peer has disconnected."""
         try:
             return self.stream.send(data)
-        except self._not_now:
+        except self._would_block:
             return 0
 
     def has_more(self) -> bool:
-        """Something has come that the system does not know of any more."""
+        """Return whether the TLS layer holds decrypted bytes, which `poll` does not report."""
         return self.is_tls and self.stream.pending() > 0  # type: ignore[attr-defined]
 
     def end(self) -> None:
-        """The peer gets nothing more, and may still send."""
+        """Half-close the socket. This does nothing for TLS, which cannot be half-closed."""
         if not self.is_tls:
-            with suppress(OSError):  # it is gone
+            with suppress(OSError):  # The peer may have disconnected.
                 self.stream.shutdown(socket.SHUT_WR)
 
 
 @dataclass
 class Way:
-    """From one end to the other. change: what is sent on for what came; b"" came at the end."""
+    """One direction of a relay. `transform` maps received bytes to bytes to send, and gets b"" at the end of the stream."""
 
     source: End
     target: End
     change: Callable[[bytes], bytes]
-    left: memoryview = NOTHING
+    left: memoryview = EMPTY
     is_last: bool = False
     is_over: bool = False
 
     @property
     def is_blocked(self) -> bool:
-        """The target has not taken what came before."""
+        """Whether the target has yet to accept earlier data."""
         return len(self.left) > 0
 
     def go(self) -> None:
-        """As far as it goes without waiting."""
+        """Forward up to one chunk without blocking."""
         if not self.left and not self.is_last:
             data = self.source.receive()
             if data is None:
@@ -85,10 +86,10 @@ class Way:
             self.left = memoryview(self.change(data))
         try:
             while self.left:
-                taken = self.target.send(self.left)
-                if not taken:
+                sent = self.target.send(self.left)
+                if not sent:
                     return
-                self.left = self.left[taken:]
+                self.left = self.left[sent:]
         except OSError:
             self.left = memoryview(b"")
             self.is_over = True
@@ -98,7 +99,7 @@ class Way:
 
 
 class Passage:
-    """client, broker: sockets, connected; whoever made them closes them."""
+    """Forwards data between two connected sockets. The caller closes them."""
 
     def __init__(
         self, client: socket.socket, broker: socket.socket, conversation: Conversation, clock: Clock
@@ -106,21 +107,21 @@ class Passage:
         self._conversation = conversation
         self._clock = clock
         ends = End(client), End(broker)
-        self._to_broker = Way(ends[0], ends[1], self._asked)
-        self._to_client = Way(ends[1], ends[0], self._answered)
+        self._to_broker = Way(ends[0], ends[1], self._on_client_data)
+        self._to_client = Way(ends[1], ends[0], self._on_broker_data)
 
     def run(self) -> None:
-        """Until there is nothing more to pass on."""
+        """Forward data until the connection ends."""
         while not self._is_done():
             self._wait()
-            for way in (self._to_broker, self._to_client):
-                if not way.is_over:
-                    way.go()
+            for pipe in (self._to_broker, self._to_client):
+                if not pipe.is_over:
+                    pipe.go()
         self._conversation.end()
 
     def _is_done(self) -> bool:
         if self._to_client.is_over:
-            return True  # whatever a client still asks, nobody answers
+            return True  # No further request can get a response.
         return (
             self._to_broker.is_over
             and self._to_broker.target.is_tls
@@ -129,27 +130,27 @@ class Passage:
         )
 
     def _wait(self) -> None:
-        """Until one of the ways can go on."""
+        """Block until either pipe can make progress."""
         masks: dict[int, int] = {}
         timeout = None
-        for way in (self._to_broker, self._to_client):
-            if way.is_over:
+        for pipe in (self._to_broker, self._to_client):
+            if pipe.is_over:
                 continue
-            end, mask = (way.target, POLLOUT) if way.is_blocked else (way.source, POLLIN)
+            end, mask = (pipe.target, POLLOUT) if pipe.is_blocked else (pipe.source, POLLIN)
             masks[end.stream.fileno()] = masks.get(end.stream.fileno(), 0) | mask
             if mask == POLLIN and end.has_more():
                 timeout = 0
-        waiting = poll()
+        poller = poll()
         for fd, mask in masks.items():
-            waiting.register(fd, mask)
-        waiting.poll(timeout)
+            poller.register(fd, mask)
+        poller.poll(timeout)
 
-    def _moment(self) -> Moment:
+    def _now(self) -> Moment:
         return Moment(self._clock.now_ms(), self._clock.work_ns())
 
-    def _asked(self, data: bytes) -> bytes:
-        self._conversation.asked(data, self._moment())
+    def _on_client_data(self, data: bytes) -> bytes:
+        self._conversation.asked(data, self._now())
         return data
 
-    def _answered(self, data: bytes) -> bytes:
-        return self._conversation.answered(data, self._moment()) if data else self._conversation.rest()
+    def _on_broker_data(self, data: bytes) -> bytes:
+        return self._conversation.answered(data, self._now()) if data else self._conversation.rest()

@@ -1,6 +1,6 @@
-"""Exchanges as people and scripts read them: a line each, the whole messages below it if wanted, or JSON lines.
+"""Formatting of exchanges: a summary line, optionally followed by the decoded messages, or a line of JSON.
 
-What clients and brokers say stays text: a terminal obeys nothing of it (terminal_text.py).
+Control characters from clients and brokers are escaped, so they cannot affect the terminal (terminal_text.py).
 """
 
 from __future__ import annotations
@@ -23,96 +23,96 @@ from wire.tool.decoding import Decoded, decode_request, decode_response
 from wire.tool.jsonform import to_json
 from wire.tool.table import count, error_lines, lines_of
 
-MOST_TOPICS = 3
-MOST_PARTITIONS = 5
-MOST_LETTERS = 100  # of a name
+MAX_TOPICS = 3
+MAX_PARTITIONS = 5
+MAX_NAME_LENGTH = 100
 
 
-def request_line(about: About) -> str:
-    """14:02:11.532    1.2 ms  rdkafka  Produce v9  orders-0, 3 records of 214 bytes"""
-    exchange = about.exchange
-    time = time_told(exchange.sent.ms)
+def request_line(summary: About) -> str:
+    """Return a line such as `14:02:11.532    1.2 ms  rdkafka  Produce v9  orders-0, 3 records of 214 bytes`."""
+    exchange = summary.exchange
+    time = format_time(exchange.sent.ms)
     latency = "-" if exchange.latency_ms is None else f"{exchange.latency_ms:.1f} ms"
-    api = about.api if exchange.key == UNKNOWN else f"{about.api} v{exchange.version}"
-    client = shortened(about.client_id or exchange.peers.client)
-    parts = [time, f"{latency:>9}", f"{client:<16}", f"{api:<20}", words_about(about)]
+    api = summary.api if exchange.key == UNKNOWN else f"{summary.api} v{exchange.version}"
+    client = shorten(summary.client_id or exchange.peers.client)
+    parts = [time, f"{latency:>9}", f"{client:<16}", f"{api:<20}", format_details(summary)]
     return "  ".join(parts).rstrip()
 
 
-def time_told(ms: int) -> str:
-    """Of the day, here."""
+def format_time(ms: int) -> str:
+    """Return the local time of day."""
     try:
         return datetime.fromtimestamp(ms / 1000).strftime("%H:%M:%S.%f")[:-3]
-    except (ValueError, OverflowError, OSError):  # a capture may say anything
+    except (ValueError, OverflowError, OSError):  # A capture can contain any timestamp.
         return "?"
 
 
-def words_about(about: About) -> str:
-    parts = [f"group {shortened(name)}" for name in about.groups[:MOST_TOPICS]]
-    parts += [f"transaction {shortened(name)}" for name in about.transactional_ids[:MOST_TOPICS]]
-    parts += topics_told(about.places)
-    parts += map(shortened, about.details)
-    if about.record_bytes:
-        parts.append(f"{count(about.records, 'record')} of {count(about.record_bytes, 'byte')}")
+def format_details(summary: About) -> str:
+    parts = [f"group {shorten(name)}" for name in summary.groups[:MAX_TOPICS]]
+    parts += [f"transaction {shorten(name)}" for name in summary.transactional_ids[:MAX_TOPICS]]
+    parts += format_topics(summary.places)
+    parts += map(shorten, summary.details)
+    if summary.record_bytes:
+        parts.append(f"{count(summary.records, 'record')} of {count(summary.record_bytes, 'byte')}")
     parts += [
-        name if many == 1 else f"{name} x{many}" for name, many in about.errors.most_common(MOST_TOPICS)
+        name if hits == 1 else f"{name} x{hits}" for name, hits in summary.errors.most_common(MAX_TOPICS)
     ]
-    parts += map(on_one_line, about.faults)
+    parts += map(on_one_line, summary.faults)
     return ", ".join(parts)
 
 
-def topics_told(places: Sequence[NamedPartition]) -> Iterator[str]:
-    """ "orders-0,1", "payments", "7 more topics" """
-    found = [
-        (topic, [place.partition for place in rows]) for topic, rows in groupby(places, lambda row: row.topic)
+def format_topics(named: Sequence[NamedPartition]) -> Iterator[str]:
+    """Yield phrases such as "orders-0,1", "payments" and "7 more topics"."""
+    by_topic = [
+        (topic, [each.partition for each in rows]) for topic, rows in groupby(named, lambda row: row.topic)
     ]
-    for topic, partitions in found[:MOST_TOPICS]:
-        name = shortened(topic)
-        if len(partitions) > MOST_PARTITIONS:
+    for topic, partitions in by_topic[:MAX_TOPICS]:
+        name = shorten(topic)
+        if len(partitions) > MAX_PARTITIONS:
             yield f"{name} ({len(partitions)} partitions)"
         else:
             numbers = ",".join(str(number) for number in partitions if number is not None)
             yield f"{name}-{numbers}" if numbers else name
-    if len(found) > MOST_TOPICS:
-        yield count(len(found) - MOST_TOPICS, "more topic")
+    if len(by_topic) > MAX_TOPICS:
+        yield count(len(by_topic) - MAX_TOPICS, "more topic")
 
 
-def shortened(name: str) -> str:
+def shorten(name: str) -> str:
     name = on_one_line(name)
-    return name if len(name) <= MOST_LETTERS else f"{name[:MOST_LETTERS]}..."
+    return name if len(name) <= MAX_NAME_LENGTH else f"{name[:MAX_NAME_LENGTH]}..."
 
 
-def messages_of(about: About) -> Iterator[Decoded]:
-    """Request and answer as `python -m wire` reads them, without secrets."""
-    exchange = about.exchange
+def decode_messages(summary: About) -> Iterator[Decoded]:
+    """Yield the redacted request and response, decoded as by `python -m wire`."""
+    exchange = summary.exchange
     if exchange.key not in apis():
         return
-    answer = apis()[exchange.key][1]
-    data = shown_bytes(about, 0, exchange.request)
+    response_type = apis()[exchange.key][1]
+    data = redacted_bytes(summary, 0, exchange.request)
     if data is not None:
         yield decode_request(data, False)
-    data = shown_bytes(about, 1, exchange.answer)
+    data = redacted_bytes(summary, 1, exchange.answer)
     if data is not None:
-        yield decode_response(data, answer, exchange.version, False)
+        yield decode_response(data, response_type, exchange.version, False)
 
 
-def shown_bytes(about: About, which: int, copy: Copy | None) -> bytes | None:
-    """None: there are none, or what secrets they have cannot be told."""
+def redacted_bytes(summary: About, direction: int, copy: Copy | None) -> bytes | None:
+    """Return a message without its secrets, or None if it is missing, or may have secrets and cannot be decoded."""
     if copy is None:
         return None
-    exchange = about.exchange
-    body = (about.request, about.answer)[which]
+    exchange = summary.exchange
+    body = (summary.request, summary.answer)[direction]
     if body is None and has_secrets(exchange.key):
         return None
-    if not about.is_changed[which]:
+    if not summary.is_changed[direction]:
         return copy.data
-    return b"".join(with_body(exchange.key, which, exchange.version, copy.data, body))
+    return b"".join(with_body(exchange.key, direction, exchange.version, copy.data, body))
 
 
-def full_lines(about: About) -> Iterator[str]:
-    if about.lacks_records:
-        yield "    (too large: its records are left out)"
-    for decoded in messages_of(about):
+def full_lines(summary: About) -> Iterator[str]:
+    if summary.lacks_records:
+        yield "    (records omitted: the message is too large)"
+    for decoded in decode_messages(summary):
         for line in lines_of(decoded):
             yield f"    {in_lines(line)}"
         if decoded.error:
@@ -120,37 +120,37 @@ def full_lines(about: About) -> Iterator[str]:
                 yield f"    {in_lines(line)}"
 
 
-def request_document(about: About, full: bool) -> dict[str, Any]:
-    exchange = about.exchange
-    made: dict[str, Any] = {
+def exchange_to_json(summary: About, full: bool) -> dict[str, Any]:
+    exchange = summary.exchange
+    document: dict[str, Any] = {
         "time_ms": exchange.sent.ms,
         "connection": exchange.peers.number,
         "client": exchange.peers.client,
         "broker": exchange.peers.broker,
-        "client_id": about.client_id,
-        "api": None if exchange.key == UNKNOWN else about.api,
+        "client_id": summary.client_id,
+        "api": None if exchange.key == UNKNOWN else summary.api,
         "api_key": exchange.key,
         "version": exchange.version,
         "correlation_id": exchange.correlation_id,
         "latency_ms": exchange.latency_ms,
         "request_bytes": exchange.request.size if exchange.request else None,
         "answer_bytes": exchange.answer.size if exchange.answer else None,
-        "topics": [{"topic": place.topic, "partition": place.partition} for place in about.places],
-        "groups": about.groups,
-        "transactional_ids": about.transactional_ids,
-        "records": about.records,
-        "errors": about.errors,
-        "notes": about.faults,
+        "topics": [{"topic": each.topic, "partition": each.partition} for each in summary.places],
+        "groups": summary.groups,
+        "transactional_ids": summary.transactional_ids,
+        "records": summary.records,
+        "errors": summary.errors,
+        "notes": summary.faults,
     }
     if exchange.sent.packet:
-        made["request_packet"] = exchange.sent.packet
-        made["answer_packet"] = exchange.answered.packet if exchange.answered else None
+        document["request_packet"] = exchange.sent.packet
+        document["answer_packet"] = exchange.answered.packet if exchange.answered else None
     if full:
-        made["messages"] = [to_json(decoded) for decoded in messages_of(about)]
-    return made
+        document["messages"] = [to_json(decoded) for decoded in decode_messages(summary)]
+    return document
 
 
-def request_text(about: About, output: str, full: bool) -> str:
+def request_text(summary: About, output: str, full: bool) -> str:
     if output == "json":
-        return json.dumps(request_document(about, full))
-    return "\n".join([request_line(about), *(full_lines(about) if full else ())])
+        return json.dumps(exchange_to_json(summary, full))
+    return "\n".join([request_line(summary), *(full_lines(summary) if full else ())])

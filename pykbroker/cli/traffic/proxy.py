@@ -1,4 +1,4 @@
-"""A tap: one local port for each broker of a cluster, and a thread for each connection (passage.py)."""
+"""The TCP proxy of `pykbroker tap` and `record`: one local port per broker, and one thread per connection (relay.py)."""
 
 from __future__ import annotations
 
@@ -20,56 +20,60 @@ from pykbroker.machine.clock import SystemClock
 from pykbroker.text.addresses import host_and_port
 from wire.errors import WireError
 
-MOST_PORTS = 1000  # a cluster with more brokers is none
+MAX_PORTS = 1000  # One per broker.
 BACKLOG = 128
-PAUSE_S = 0.5
+ACCEPT_BACKOFF_S = 0.5
 
 Connect = Callable[[str, int], socket.socket]
-"""connect(host, port) to a broker, logged in if it wants that. Raises: OSError, StartError."""
+"""Connects to a broker's host and port, and authenticates if configured to. It raises OSError or StartError."""
 
 Address = tuple[str, int]
 
 
 class Tap:
-    """upstream: the broker behind the first port. advertised: the host that clients are told; None: the one that they came
-    by. audience, say: called from the threads of connections."""
+    """A proxy in front of a Kafka cluster. The constructor raises OSError if it cannot listen.
+
+    Args:
+        upstream: The broker that the first port leads to.
+        exchange_listener, report: These are called from the connections' threads.
+        advertised: The host to advertise to clients. If None, each client gets the address that it connected to.
+    """
 
     def __init__(
         self,
         upstream: Address,
         listen: Address,
         connect: Connect,
-        audience: Audience,
-        say: Callable[[str], None],
+        exchange_listener: Audience,
+        report: Callable[[str], None],
         advertised: str | None = None,
-        room: Room | None = None,
+        budget: Room | None = None,
     ) -> None:
-        """Raises: OSError where it cannot listen."""
         self._connect = connect
-        self._audience = audience
-        self._say = say
+        self._exchange_listener = exchange_listener
+        self._report = report
         self._advertised = advertised
         self._listen = listen
         self._clock = SystemClock()
-        self._room = room or Room()
+        self._budget = budget or Room()
         self._lock = threading.Lock()
-        self._somebody_left = threading.Condition()
+        self._connection_closed = threading.Condition()
         self._listeners: dict[Address, socket.socket] = {}
-        self._wake, self._woken = socket.socketpair()
+        self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
         self._connections: dict[int, tuple[threading.Thread, socket.socket]] = {}
         self._count = 0
         self._is_closing = False
         try:
-            self.port = self._port_of(upstream)
+            self.port = self._port_for(upstream)
         except OSError:
-            self._wake.close()
-            self._woken.close()
+            self._wakeup_sender.close()
+            self._wakeup_receiver.close()
             raise
 
     def run(self) -> None:
-        """Until `close`."""
+        """Accept connections until `close` is called."""
         with selectors.DefaultSelector() as selector:
-            selector.register(self._woken, selectors.EVENT_READ)
+            selector.register(self._wakeup_receiver, selectors.EVENT_READ)
             while not self._is_closing:
                 with self._lock:
                     for broker, listener in self._listeners.items():
@@ -77,7 +81,7 @@ class Tap:
                             selector.register(listener, selectors.EVENT_READ, broker)
                 for key, _ in selector.select():
                     if key.data is None:
-                        self._woken.recv(100)
+                        self._wakeup_receiver.recv(100)
                     else:
                         self._accept(key.fileobj, key.data)
         for thread, client in list(self._connections.values()):
@@ -86,32 +90,32 @@ class Tap:
             thread.join()
         for listener in self._listeners.values():
             listener.close()
-        self._wake.close()
-        self._woken.close()
+        self._wakeup_sender.close()
+        self._wakeup_receiver.close()
 
     def close(self) -> None:
-        """From any thread, or from a handler of signals."""
+        """Stop the proxy. This is safe to call from any thread and from a signal handler."""
         self._is_closing = True
-        self._wake.send(b"x")
+        self._wakeup_sender.send(b"x")
 
     @property
     def is_used(self) -> bool:
         return bool(self._connections)
 
     def wait_unused(self) -> None:
-        """Returns when the last client has gone."""
-        with self._somebody_left:
+        """Block until the last client has disconnected."""
+        with self._connection_closed:
             while self._connections:
-                self._somebody_left.wait()
+                self._connection_closed.wait()
 
     def _accept(self, listener: Any, broker: Address) -> None:
         try:
             client, peer = listener.accept()
         except OSError as error:
             if error.errno in (errno.EMFILE, errno.ENFILE):
-                self._say(f"a client has to wait: {error.strerror}")
-                time.sleep(PAUSE_S)
-            return  # else it is gone already
+                self._report(f"cannot accept a connection, retrying: {error.strerror}")
+                time.sleep(ACCEPT_BACKOFF_S)
+            return  # Any other error means that the client has already disconnected.
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._count += 1
         peers = Peers(self._count, host_and_port(peer), host_and_port(broker))
@@ -120,43 +124,47 @@ class Tap:
         thread.start()
 
     def _serve(self, client: socket.socket, broker: Address, peers: Peers) -> None:
-        """broker: as some other has told it, with whatever name and number."""
+        """Relay one connection. The broker's address comes from a response, so it can be invalid."""
         with client:
             try:
                 server = self._connect(*broker)
             except (OSError, StartError, WireError, ValueError, OverflowError) as error:
-                self._say(f"{peers.broker} cannot be reached for {peers.client}: {error}")
+                self._report(f"cannot connect to {peers.broker} for client {peers.client}: {error}")
             else:
                 with server:
                     host = self._advertised or client.getsockname()[0]
-                    place = partial(self._place, host)
-                    conversation = Conversation(peers, self._audience, self._say, self._room, place)
+                    map_address = partial(self._map_address, host)
+                    conversation = Conversation(
+                        peers, self._exchange_listener, self._report, self._budget, map_address
+                    )
                     Passage(client, server, conversation, self._clock).run()
-        with self._somebody_left:
+        with self._connection_closed:
             self._connections.pop(peers.number, None)
-            self._somebody_left.notify_all()
+            self._connection_closed.notify_all()
 
-    def _place(self, own_host: str, host: str, port: int) -> Address:
+    def _map_address(self, proxy_host: str, host: str, port: int) -> Address:
         try:
-            return own_host, self._port_of((host, port))
+            return proxy_host, self._port_for((host, port))
         except OSError as error:
-            self._say(f"clients reach {host}:{port} without the tap: {error}")
+            self._report(
+                f"cannot open a port for {host}:{port}, so clients bypass the tap for that broker: {error}"
+            )
             return host, port
 
-    def _port_of(self, broker: Address) -> int:
-        """The local port that leads to a broker; it is opened if there is none. Raises: OSError."""
+    def _port_for(self, broker: Address) -> int:
+        """Return the local port that leads to a broker. Open it if necessary, which can raise OSError."""
         with self._lock:
             listener = self._listeners.get(broker)
             if listener is None:
-                if len(self._listeners) >= MOST_PORTS:
-                    raise OSError(errno.EMFILE, f"there are more than {MOST_PORTS} brokers")
+                if len(self._listeners) >= MAX_PORTS:
+                    raise OSError(errno.EMFILE, f"there are more than {MAX_PORTS} brokers")
                 listener = self._listeners[broker] = self._open_next()
-                self._wake.send(b"x")
+                self._wakeup_sender.send(b"x")
             port: int = listener.getsockname()[1]
             return port
 
     def _open_next(self) -> socket.socket:
-        """The port that was asked for, or for further brokers the next ones that are free."""
+        """Listen on the configured port for the first broker, and on the next free port for each further one."""
         host, first = self._listen
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         for port in range(first + len(self._listeners), 65536) if first else (0,):

@@ -1,4 +1,4 @@
-"""What `--read FILE` reads: a capture, or a recording."""
+"""The `--read FILE` option, which takes a packet capture or a recording."""
 
 from __future__ import annotations
 
@@ -16,44 +16,46 @@ from pykbroker.errors import ExitCode
 from pykbroker.text.words import counted
 from wire.framing import frame
 
-Say = Callable[[str], None]
+Report = Callable[[str], None]
 
 
-def read_file(path: str, audience: Audience, say: Say, room: Room | None = None) -> None:
-    """path: "-": standard input."""
+def read_file(path: str, listener: Audience, report: Report, budget: Room | None = None) -> None:
+    """Pass the exchanges in a file to a listener. The path "-" is standard input."""
     try:
         with sys.stdin.buffer if path == "-" else open(path, "rb") as file:
             assert isinstance(file, BufferedReader)
             if file.peek(1)[:1] == b"{":
-                watch_events(events(file), audience, say, room or Room())
+                decode_recording(events(file), listener, report, budget or Room())
                 return
-            watcher = TrafficWatcher(audience, say, room or Room())
-            watcher.watch(packets(file))
+            decoder = TrafficWatcher(listener, report, budget or Room())
+            decoder.watch(packets(file))
     except (NoCapture, NoRecording) as error:
         raise Failed(f"--read {path}: {error}", ExitCode.DATAERR) from None
     except OSError as error:
         if error.filename != path:
             raise
         raise Failed(f"--read {path}: {error.strerror}", ExitCode.NOINPUT) from None
-    if watcher.encrypted:
-        say(f"{counted(watcher.encrypted, 'connection')} by TLS, which cannot be read")
+    if decoder.encrypted:
+        report(f"skipped {counted(decoder.encrypted, 'TLS connection')}: encrypted traffic cannot be decoded")
 
 
-def watch_events(found: Iterable[Event], audience: Audience, say: Say, room: Room) -> None:
-    """Of a recording. Raises: NoRecording."""
-    talks: dict[int, Conversation] = {}
-    for event in found:
+def decode_recording(
+    recorded_events: Iterable[Event], listener: Audience, report: Report, budget: Room
+) -> None:
+    """Pass the exchanges of a recording to a listener."""
+    conversations: dict[int, Conversation] = {}
+    for event in recorded_events:
         now = Moment(event.began_ms + int(event.ms), int(event.ms * 1e6))
         if event.kind == OPENED:
             peers = Peers(event.connection, f"connection {event.connection}", event.broker)
-            talks[event.connection] = Conversation(peers, audience, say, room)
-        elif event.connection not in talks:
+            conversations[event.connection] = Conversation(peers, listener, report, budget)
+        elif event.connection not in conversations:
             continue
         elif event.kind == REQUEST:
-            talks[event.connection].asked(frame([event.data]), now)
+            conversations[event.connection].asked(frame([event.data]), now)
         elif event.kind == ANSWER:
-            talks[event.connection].answered(frame([event.data]), now)
+            conversations[event.connection].answered(frame([event.data]), now)
         elif event.kind == CLOSED:
-            talks.pop(event.connection).end()
-    for talk in talks.values():
-        talk.end()
+            conversations.pop(event.connection).end()
+    for conversation in conversations.values():
+        conversation.end()

@@ -1,4 +1,4 @@
-"""Writes a recording while clients talk. They wait for it only if it falls far behind: nothing is left out silently."""
+"""The writer of recordings. It never drops an event silently: when its queue is full, clients wait."""
 
 from __future__ import annotations
 
@@ -20,89 +20,92 @@ from pykbroker.cli.traffic.recording import (
     recorded,
 )
 
-MOST_WAITING = 10_000
+MAX_QUEUED_EVENTS = 10_000
 
 
 class Recorder(Audience):
-    """file: is closed with it, and has at most `most_bytes` then. fail: gets told why nothing more is written. requests,
-    connections: how many are recorded."""
+    """Writes exchanges to a file in its own thread.
 
-    def __init__(self, file: BinaryIO, most_bytes: int, fail: Callable[[str], None]) -> None:
+    Args:
+        file: The recorder closes it.
+        max_bytes: Recording stops before the file exceeds this size.
+        on_failure: Receives the reason when recording stops.
+    """
+
+    def __init__(self, file: BinaryIO, max_bytes: int, on_failure: Callable[[str], None]) -> None:
         self._file = file
-        self._left = most_bytes
-        self._fail = fail
-        self._waiting: queue.Queue[tuple[str, Exchange | Peers, Moment] | None] = queue.Queue(MOST_WAITING)
-        self._began: Moment | None = None
-        self._open: set[int] = set()
-        self._is_full = False
+        self._remaining_bytes = max_bytes
+        self._on_failure = on_failure
+        self._queue: queue.Queue[tuple[str, Exchange | Peers, Moment] | None] = queue.Queue(MAX_QUEUED_EVENTS)
+        self._started_at: Moment | None = None
+        self._open_connections: set[int] = set()
+        self._is_stopped = False
         self.requests = self.connections = 0
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
     def asked(self, exchange: Exchange) -> None:
-        self._waiting.put((REQUEST, exchange, exchange.sent))
+        self._queue.put((REQUEST, exchange, exchange.sent))
 
     def answered(self, exchange: Exchange) -> None:
-        self._waiting.put((ANSWER, exchange, exchange.answered or exchange.sent))
+        self._queue.put((ANSWER, exchange, exchange.answered or exchange.sent))
 
     def ended(self, peers: Peers, now: Moment) -> None:
-        self._waiting.put((CLOSED, peers, now))
+        self._queue.put((CLOSED, peers, now))
 
     def close(self) -> None:
-        """When all is written. Closing twice does nothing."""
-        self._waiting.put(None)
+        """Write the queued events and close the file. A second call does nothing."""
+        self._queue.put(None)
         self._thread.join()
         try:
             self._file.close()
         except OSError as error:
-            self._fail(f"the end of the recording is lost: {error.strerror}")
+            self._on_failure(f"cannot write the end of the recording: {error.strerror}")
 
     def _run(self) -> None:
-        while (found := self._waiting.get()) is not None:
-            kind, what, now = found
-            if not self._is_full:
+        while (item := self._queue.get()) is not None:
+            kind, subject, now = item
+            if not self._is_stopped:
                 try:
-                    self._write(kind, what, now)
-                    if self._waiting.empty():
+                    self._write(kind, subject, now)
+                    if self._queue.empty():
                         self._file.flush()
                 except OSError as error:
-                    self._end(error.strerror or str(error))
-            if kind == ANSWER and isinstance(what, Exchange):
-                what.free()
+                    self._stop(error.strerror or str(error))
+            if kind == ANSWER and isinstance(subject, Exchange):
+                subject.free()
 
-    def _write(self, kind: str, what: Exchange | Peers, now: Moment) -> None:
-        """Raises: OSError."""
-        if self._began is None:
-            self._began = now
-            self._put(first_line(now.ms))
-        ms = max((now.ns - self._began.ns) // 1000, 0) / 1000
-        if isinstance(what, Peers):
-            if what.number in self._open:
-                self._open.remove(what.number)
-                self._put(event_line(Event(ms, what.number, CLOSED)))
+    def _write(self, kind: str, subject: Exchange | Peers, now: Moment) -> None:
+        if self._started_at is None:
+            self._started_at = now
+            self._write_line(first_line(now.ms))
+        ms = max((now.ns - self._started_at.ns) // 1000, 0) / 1000
+        if isinstance(subject, Peers):
+            if subject.number in self._open_connections:
+                self._open_connections.remove(subject.number)
+                self._write_line(event_line(Event(ms, subject.number, CLOSED)))
             return
-        number = what.peers.number
+        number = subject.peers.number
         if kind == ANSWER:
-            data = recorded(what, 1) if what.request is not None else None
+            data = recorded(subject, 1) if subject.request is not None else None
             if data is not None:
-                self._put(event_line(Event(ms, number, ANSWER, data)))
+                self._write_line(event_line(Event(ms, number, ANSWER, data)))
             return
-        if number not in self._open:
-            self._open.add(number)
+        if number not in self._open_connections:
+            self._open_connections.add(number)
             self.connections += 1
-            self._put(event_line(Event(ms, number, OPENED, broker=what.peers.broker)))
-        data = recorded(what, 0)
+            self._write_line(event_line(Event(ms, number, OPENED, broker=subject.peers.broker)))
+        data = recorded(subject, 0)
         self.requests += data is not None
-        self._put(event_line(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
+        self._write_line(event_line(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
 
-    def _put(self, line: bytes) -> None:
-        """Raises: OSError."""
-        if len(line) > self._left:
-            self._end("the recording is as large as --max-size allows")
-        if not self._is_full:
-            self._left -= len(line)
+    def _write_line(self, line: bytes) -> None:
+        if len(line) > self._remaining_bytes:
+            self._stop("the recording has reached --max-size")
+        if not self._is_stopped:
+            self._remaining_bytes -= len(line)
             self._file.write(line)
 
-    def _end(self, why: str) -> None:
-        self._is_full = True
-        self._fail(f"{why}; nothing more is recorded, and clients can go on")
+    def _stop(self, reason: str) -> None:
+        self._is_stopped = True
+        self._on_failure(f"{reason}; recording has stopped, but clients are not affected")

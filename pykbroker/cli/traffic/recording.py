@@ -1,7 +1,7 @@
-"""What clients have sent and brokers have answered, in a file, with the times: a line of JSON for each event, in order.
+"""The file format of a recording: one line of JSON per event, in order of time. docs/tap.md describes the lines.
 
-docs/tap.md describes the lines. The correlation id tells which answer belongs to which request. Secrets are hidden
-(hidden.py). Answers have no records: they would be most of the file, and nobody needs them to ask again.
+Responses are matched to requests by correlation ID. Secrets are redacted (redaction.py). Responses are stored without
+their records, which would be most of the file and which a replay does not need.
 """
 
 from __future__ import annotations
@@ -18,20 +18,27 @@ from wire.catalog import apis
 from wire.errors import WireError
 
 FORMAT = 1
-NAME = "pykbroker_recording"
+FORMAT_KEY = "pykbroker_recording"
 LARGEST_MESSAGE = 16 * 1024 * 1024
-LONGEST_LINE = LARGEST_MESSAGE // 3 * 4 + 1000
-LOGINS = (17, 36)  # SaslHandshake, SaslAuthenticate
+MAX_LINE_BYTES = LARGEST_MESSAGE // 3 * 4 + 1000
+SASL_APIS = (17, 36)  # SaslHandshake, SaslAuthenticate
 OPENED, REQUEST, ANSWER, CLOSED, LEFT_OUT = "opened", "request", "answer", "closed", "left_out"
 
 
 class NoRecording(ValueError):
-    """The file is none, or is damaged."""
+    """The file is not a recording, or is corrupt."""
 
 
 class Event(NamedTuple):
-    """kind: one of the words above. data: of a request or an answer. broker: of a connection that is opened. began_ms: the
-    beginning of the recording, since 1970."""
+    """One line of a recording.
+
+    Attributes:
+        ms: The time since the start of the recording.
+        kind: OPENED, REQUEST, RESPONSE, CLOSED or LEFT_OUT.
+        data: The message of a REQUEST or RESPONSE event.
+        broker: The address of an OPENED event.
+        began_ms: The start of the recording, since the epoch.
+    """
 
     ms: float
     connection: int
@@ -42,7 +49,7 @@ class Event(NamedTuple):
 
 
 def first_line(began_ms: int) -> bytes:
-    return json.dumps({NAME: FORMAT, "began_ms": began_ms}).encode() + b"\n"
+    return json.dumps({FORMAT_KEY: FORMAT, "began_ms": began_ms}).encode() + b"\n"
 
 
 def event_line(event: Event) -> bytes:
@@ -55,45 +62,46 @@ def event_line(event: Event) -> bytes:
 
 
 def events(file: BinaryIO) -> Iterator[Event]:
-    """Raises: NoRecording."""
+    """Yield the events of a recording, or raise `InvalidRecordingError`."""
     try:
-        head = json.loads(file.readline(LONGEST_LINE))
-        version, began_ms = head[NAME], int(head["began_ms"])
+        head = json.loads(file.readline(MAX_LINE_BYTES))
+        version, began_ms = head[FORMAT_KEY], int(head["began_ms"])
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise NoRecording("`pykbroker record` has not written it") from None
+        raise NoRecording("the file was not written by `pykbroker record`") from None
     if version != FORMAT:
-        raise NoRecording(f"its format is {version!r:.20}, and this version of pykbroker reads {FORMAT}")
+        raise NoRecording(
+            f"the file has format {version!r:.20}, but this pykbroker supports only format {FORMAT}"
+        )
     number = 1
-    while line := file.readline(LONGEST_LINE):
+    while line := file.readline(MAX_LINE_BYTES):
         number += 1
         if not line.endswith(b"\n"):
-            return  # whoever recorded was stopped, or the disk was full
+            return  # The recorder was killed, or the disk was full.
         try:
-            yield event_of(json.loads(line), began_ms)
+            yield parse_event(json.loads(line), began_ms)
         except (ValueError, KeyError, TypeError, RecursionError):
-            raise NoRecording(f"line {number} is damaged") from None
+            raise NoRecording(f"line {number} is corrupt") from None
 
 
-def event_of(row: dict[str, Any], began_ms: int) -> Event:
-    """Raises: ValueError, KeyError, TypeError."""
+def parse_event(row: dict[str, Any], began_ms: int) -> Event:
     (kind,) = row.keys() & {OPENED, REQUEST, ANSWER, CLOSED, LEFT_OUT}
     data = b64decode(row[kind], validate=True) if kind in (REQUEST, ANSWER) else b""
     broker = str(row[kind]) if kind == OPENED else ""
     return Event(float(row["ms"]), int(row["connection"]), kind, data, broker, began_ms)
 
 
-def recorded(exchange: Exchange, which: int) -> bytes | None:
-    """A request, or with which=1 an answer, without secrets, and that one without records. None: it is left out."""
-    key, copy = exchange.key, (exchange.request, exchange.answer)[which]
-    if copy is None or not copy.is_whole or (copy.record_bytes and not which):
+def recorded(exchange: Exchange, direction: int) -> bytes | None:
+    """Return the request (0) or the response (1) as it is stored, or None if it must be omitted."""
+    key, copy = exchange.key, (exchange.request, exchange.answer)[direction]
+    if copy is None or not copy.is_whole or (copy.record_bytes and not direction):
         return None
-    if key in LOGINS or key not in apis():
+    if key in SASL_APIS or key not in apis():
         return None
     try:
-        start, version = body_at(key, which, exchange.version, copy.data)
-        body, _ = apis()[key][which].parse(version, copy.data, start)
+        start, version = body_at(key, direction, exchange.version, copy.data)
+        body, _ = apis()[key][direction].parse(version, copy.data, start)
         if hide(key, body) | drop_records(body):
-            return b"".join(with_body(key, which, exchange.version, copy.data, body))
+            return b"".join(with_body(key, direction, exchange.version, copy.data, body))
     except WireError:
         return None
     return copy.data

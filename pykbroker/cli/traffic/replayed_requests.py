@@ -1,4 +1,4 @@
-"""A recorded request, and the connections by which such are sent again."""
+"""The requests and the broker connections of a replay."""
 
 from __future__ import annotations
 
@@ -18,11 +18,17 @@ from wire.headers import parse_request_header
 
 
 class RecordedRequest:
-    """version: in which it is sent. is_recorded: no, if it speaks of what the broker assigns now. member_id: what it has to
-    say instead of its own. recorded, answered: the answers, behind their length. fault: why there is none now."""
+    """A request from a recording, with its recorded and its actual response. Decoding raises WireError.
+
+    Attributes:
+        version: The version to send, which can differ from the recorded one.
+        has_recorded_ids: False if the request already has the target broker's IDs.
+        member_id: If set, this replaces the request's member ID.
+        recorded_data, response_data: The recorded and the actual response, without the length prefix.
+        failure: The reason why no response will arrive.
+    """
 
     def __init__(self, event: Event) -> None:
-        """Raises: WireError."""
         self.ms = event.ms
         self.connection = event.connection
         self.data = event.data
@@ -41,69 +47,66 @@ class RecordedRequest:
         return self.answered is not None or self.fault != ""
 
     def body(self) -> Any:
-        """As it was recorded. Raises: WireError."""
+        """Decode the request as it was recorded."""
         return apis()[self.key][0].parse(self.recorded_version, self.data, self._start)[0]
 
     def recorded_answer(self) -> Any:
-        """Raises: WireError."""
         assert self.recorded is not None
-        return self._read(self.recorded, self.recorded_version)
+        return self._decode_response(self.recorded, self.recorded_version)
 
     def answer(self) -> Any:
-        """Raises: WireError."""
         assert self.answered is not None
-        return self._read(self.answered, self.version)
+        return self._decode_response(self.answered, self.version)
 
-    def _read(self, data: bytes, version: int) -> Any:
+    def _decode_response(self, data: bytes, version: int) -> Any:
         start, version = body_at(self.key, 1, version, data)
         return apis()[self.key][1].parse(version, data, start)[0]
 
 
 class Link:
-    """A connection to a broker, which never waits."""
+    """A non-blocking connection to a broker."""
 
     def __init__(self, stream: socket.socket) -> None:
         self.stream = stream
-        self._end = End(stream)
-        self._left = b""
+        self._socket = End(stream)
+        self._unsent = b""
         self._frames = FrameReader(LONGEST)
-        self._sent: dict[int, RecordedRequest] = {}
+        self._in_flight: dict[int, RecordedRequest] = {}
         self.is_over = False
 
     @property
     def mask(self) -> int:
-        """What it waits for, as `poll` takes it."""
-        return POLLIN | (POLLOUT if self._left else 0)
+        return POLLIN | (POLLOUT if self._unsent else 0)
 
     @property
     def has_more(self) -> bool:
-        return self._end.has_more()
+        return self._socket.has_more()
 
-    def send(self, asked: RecordedRequest, data: bytes) -> None:
-        if asked.wants_answer:
-            self._sent[asked.correlation_id] = asked
-        self._left += data
+    def send(self, request: RecordedRequest, data: bytes) -> None:
+        if request.wants_answer:
+            self._in_flight[request.correlation_id] = request
+        self._unsent += data
         self.go()
 
     def go(self) -> None:
-        """As far as it goes."""
+        """Send and receive as much as possible without blocking."""
         try:
-            while self._left and (taken := self._end.send(memoryview(self._left))):
-                self._left = self._left[taken:]
-            while (data := self._end.receive()) is not None:
+            while self._unsent and (sent := self._socket.send(memoryview(self._unsent))):
+                self._unsent = self._unsent[sent:]
+            while (data := self._socket.receive()) is not None:
                 if not data:
-                    self.close("the broker has closed the connection")
+                    self.close("the broker closed the connection")
                     return
-                for answer in self._frames.cut(data):
-                    found = self._sent.pop(int.from_bytes(answer[:4], "big", signed=True), None)
-                    if found is not None:
-                        found.answered = answer
+                for response in self._frames.cut(data):
+                    request = self._in_flight.pop(int.from_bytes(response[:4], "big", signed=True), None)
+                    if request is not None:
+                        request.answered = response
         except (OSError, WireError) as error:
             self.close(str(error))
 
-    def close(self, why: str = "the client has closed the connection") -> None:
+    def close(self, reason: str = "the client closed the connection") -> None:
         self.is_over = True
         self.stream.close()
-        for asked in self._sent.values():
-            asked.fault = why
-        self._sent.clear()
+        for request in self._in_flight.values():
+            request.fault = reason
+        self._in_flight.clear()

@@ -1,8 +1,8 @@
-"""Sends a recording again: the same connections, the same order, the same gaps.
+"""The replay of a recording, with the same connections, order and timing.
 
-A request is sent after all answers that were there before it when it was recorded, since its client may have looked at them.
-Only a fetch, which waits for records, holds up no other connection than its own. Where a broker takes longer than the
-recorded one did, all that follows is as much later.
+A request is sent only after all responses that preceded it in the recording, because its client may have depended on
+them. The exception is a fetch, which waits for records and so blocks only its own connection. When the target broker is
+slower than the recorded one, all later requests are delayed by the difference.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pykbroker.api.named_resources import groups, transactional_ids
 from pykbroker.cli.asking import Cluster
 from pykbroker.cli.traffic.advertised import addresses_in, may_tell_addresses
 from pykbroker.cli.traffic.assigned import FETCH, JOIN_GROUP, Assigned
-from pykbroker.cli.traffic.conversation import PRODUCE
+from pykbroker.cli.traffic.conversation import NO_RESPONSE, PRODUCE
 from pykbroker.cli.traffic.outcome import ReplayOutcome
 from pykbroker.cli.traffic.proxy import Address
 from pykbroker.cli.traffic.recording import ANSWER, CLOSED, LEFT_OUT, OPENED, REQUEST, Event
@@ -33,23 +33,29 @@ from wire.errors import ErrorCode, WireError
 from wire.framing import frame
 from wire.headers import build_request_header
 
-FETCHES = (FETCH, 78)  # 78: of share consumers
-REBALANCES = ErrorCode.REBALANCE_IN_PROGRESS.name
-EARLY = {
+FETCHES = (FETCH, 78)  # 78 is ShareFetch.
+REBALANCE_IN_PROGRESS = ErrorCode.REBALANCE_IN_PROGRESS.name
+NOT_READY_ERRORS = {
     ErrorCode.LEADER_NOT_AVAILABLE.name,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS.name,
     ErrorCode.COORDINATOR_NOT_AVAILABLE.name,
     ErrorCode.CONCURRENT_TRANSACTIONS.name,
 }
-"""What is only not ready yet, such as the leader of a new topic."""
-PATIENCE_MS = 30_000  # with an answer, beyond what the recorded one took
-PAUSE_MS = 100
+"""Errors that mean "not ready yet", such as the missing leader of a new topic."""
+RESPONSE_TIMEOUT_MS = 30_000  # This is added to the recorded latency.
+RETRY_BACKOFF_MS = 100
 
 
 @dataclass
 class Client:
-    """One recorded connection. address: where it has to go, if not to the same broker as others. open: by correlation id,
-    requests whose recorded answer has not come yet. fetches: those whose answers are awaited before the next request."""
+    """The replay state of one recorded connection.
+
+    Attributes:
+        broker: The recorded broker's address.
+        address: The coordinator to connect to instead, after NOT_COORDINATOR.
+        pending: The requests whose recorded response has not been read yet, by correlation ID.
+        fetches: The fetches that must complete before the connection's next request.
+    """
 
     broker: str
     address: Address | None = None
@@ -59,48 +65,52 @@ class Client:
 
 
 class Replay:
-    """speed: 2: twice as fast; None: as fast as the broker answers. tell: gets told how far it is."""
+    """Sends recorded requests to a cluster. A `speed` of 2 halves the delays between them, and None removes them."""
 
     def __init__(
-        self, cluster: Cluster, speed: float | None, outcome: ReplayOutcome, tell: Callable[[str], None]
+        self,
+        cluster: Cluster,
+        speed: float | None,
+        outcome: ReplayOutcome,
+        on_progress: Callable[[str], None],
     ) -> None:
         self._cluster = cluster
         self._versions = cluster.versions
         self._speed = speed
         self._outcome = outcome
-        self._tell = tell
+        self._on_progress = on_progress
         self._clients: dict[int, Client] = {}
-        self._assigned = Assigned()
+        self._ids = Assigned()
         self._groups = Groups(self)
-        self._brokers: dict[str, Address] = {}  # as recorded -> as they are now
+        self._brokers: dict[str, Address] = {}  # Recorded HOST:PORT to actual address.
         self._now_ms = SystemClock().monotonic_ms
         self._start_ms = 0
 
     def run(self, events: Iterable[Event]) -> None:
-        """Raises: OSError, StartError where no broker can be reached; WireError for what `record` does not write."""
+        """Replay the events. Raise OSError or StartError if no broker is reachable, and WireError for a corrupt message."""
         self._start_ms = self._now_ms()
         for event in events:
             if event.kind == OPENED:
                 self._clients[event.connection] = Client(event.broker)
             elif event.connection in self._clients:
-                self._follow(event, self._clients[event.connection])
+                self._handle_event(event, self._clients[event.connection])
         for number in list(self._clients):
             self._close(number)
 
-    def _follow(self, event: Event, client: Client) -> None:
+    def _handle_event(self, event: Event, client: Client) -> None:
         if event.kind == REQUEST:
-            self._settle_fetches(client)
+            self._complete_fetches(client)
             self._wait_until_due(event.ms)
-            self._ask(RecordedRequest(event), client)
+            self._start_request(RecordedRequest(event), client)
         elif event.kind == ANSWER:
-            asked = client.open.pop(int.from_bytes(event.data[:4], "big", signed=True), None)
-            if asked is not None:  # else the request was left out
-                asked.recorded = event.data
-                if asked.key in FETCHES:
-                    client.fetches.append(asked)
+            request = client.open.pop(int.from_bytes(event.data[:4], "big", signed=True), None)
+            if request is not None:  # Otherwise the recording omits the request.
+                request.recorded = event.data
+                if request.key in FETCHES:
+                    client.fetches.append(request)
                 else:
-                    self._settle(asked, event.ms - asked.ms)
-                    if self._speed:  # all that follows is as much later as this broker is slower
+                    self._complete(request, event.ms - request.ms)
+                    if self._speed:  # Delay all later requests by the time that this response was late.
                         self._start_ms += max(round(self._now_ms() - self._due_ms(event.ms)), 0)
         elif event.kind == LEFT_OUT:
             self._outcome.left_out += 1
@@ -108,43 +118,43 @@ class Replay:
             self._wait_until_due(event.ms)
             self._close(event.connection)
 
-    def _ask(self, asked: RecordedRequest, client: Client) -> None:
+    def _start_request(self, request: RecordedRequest, client: Client) -> None:
         self._outcome.requests += 1
-        self._tell(f"{self._outcome.requests} requests")
-        if asked.wants_answer:
-            client.open[asked.correlation_id] = asked
-        self._groups.note(asked)
-        self.send(asked)
+        self._on_progress(f"{self._outcome.requests} requests")
+        if request.wants_answer:
+            client.open[request.correlation_id] = request
+        self._groups.note(request)
+        self.send(request)
 
-    def send(self, asked: RecordedRequest) -> None:
-        """With what is assigned now."""
-        asked.answered, asked.fault = None, ""
-        served = self._versions.get(asked.key)
-        if served is None:
-            asked.fault = "this broker does not serve it"
+    def send(self, request: RecordedRequest) -> None:
+        """Send a request with the target broker's IDs, in the nearest version that it supports."""
+        request.answered, request.fault = None, ""
+        supported = self._versions.get(request.key)
+        if supported is None:
+            request.fault = "the broker does not support this API"
             return
-        asked.version = min(max(asked.recorded_version, served[0]), served[1])
-        body = asked.body()
-        if asked.version != asked.recorded_version:
-            self._assigned.name_topics(body)
-        if asked.is_recorded:
-            self._assigned.put_into(asked.key, asked.connection, body)
-        if asked.member_id:
-            body.member_id = asked.member_id
-        head = build_request_header(asked.key, asked.version, asked.correlation_id, asked.client_id)
+        request.version = min(max(request.recorded_version, supported[0]), supported[1])
+        body = request.body()
+        if request.version != request.recorded_version:
+            self._ids.name_topics(body)
+        if request.is_recorded:
+            self._ids.put_into(request.key, request.connection, body)
+        if request.member_id:
+            body.member_id = request.member_id
+        header = build_request_header(request.key, request.version, request.correlation_id, request.client_id)
         try:
-            data = frame([head, *map(bytes, apis()[asked.key][0].build(asked.version, body))])
+            data = frame([header, *map(bytes, apis()[request.key][0].build(request.version, body))])
         except WireError as error:
-            asked.fault = f"version {asked.version} cannot say it: {error.message}"
+            request.fault = f"cannot encode the request in version {request.version}: {error.message}"
             return
-        link = self._link_of(self._clients[asked.connection])
-        if link is None:
-            asked.fault = "its broker cannot be reached"
+        connection = self._connection_for(self._clients[request.connection])
+        if connection is None:
+            request.fault = "cannot connect to the broker"
         else:
-            link.send(asked, data)
+            connection.send(request, data)
 
-    def _link_of(self, client: Client) -> Link | None:
-        """Connected anew where a broker has ended it, as clients do."""
+    def _connection_for(self, client: Client) -> Link | None:
+        """Return the client's connection. Reconnect if the broker has closed it, as a real client does."""
         if client.link is None or client.link.is_over:
             address = client.address or self._brokers.get(client.broker)
             try:
@@ -155,60 +165,60 @@ class Replay:
                 return None
         return client.link
 
-    def wait(self, *asked: RecordedRequest, at_most_ms: float) -> bool:
-        """Whether all of them have their answers then, or never will."""
-        self._work(lambda: all(each.is_over for each in asked), self._now_ms() + at_most_ms)
-        return all(each.is_over for each in asked)
+    def wait(self, *requests: RecordedRequest, at_most_ms: float) -> bool:
+        """Wait until all the requests have a response or have failed. Return False on timeout."""
+        self._poll_until(lambda: all(each.is_over for each in requests), self._now_ms() + at_most_ms)
+        return all(each.is_over for each in requests)
 
-    def learn(self, asked: RecordedRequest) -> None:
-        recorded, answered = asked.recorded_answer(), asked.answer()
-        self._assigned.learn(asked.key, asked.connection, asked.body(), recorded, answered)
-        if may_tell_addresses(asked.key, asked.version):
-            self._brokers.update(moved(recorded, answered))
+    def learn(self, request: RecordedRequest) -> None:
+        recorded, actual = request.recorded_answer(), request.answer()
+        self._ids.learn(request.key, request.connection, request.body(), recorded, actual)
+        if may_tell_addresses(request.key, request.version):
+            self._brokers.update(map_addresses(recorded, actual))
 
-    def _settle_fetches(self, client: Client) -> None:
-        for asked in client.fetches:
-            self._settle(asked, 0)
+    def _complete_fetches(self, client: Client) -> None:
+        for request in client.fetches:
+            self._complete(request, 0)
         client.fetches.clear()
 
-    def _settle(self, asked: RecordedRequest, recorded_ms: float) -> None:
-        """Waits for the answer, and compares it with the recorded one, which took so long."""
-        left_ms = PATIENCE_MS + recorded_ms
-        recorded = asked.recorded_answer()
+    def _complete(self, request: RecordedRequest, recorded_ms: float) -> None:
+        """Wait for the response, retry after transient errors, and compare the result with the recorded response."""
+        remaining_ms = RESPONSE_TIMEOUT_MS + recorded_ms
+        recorded = request.recorded_answer()
         while True:
-            if asked.key == JOIN_GROUP:
-                self._groups.settle(asked, left_ms)
+            if request.key == JOIN_GROUP:
+                self._groups.settle(request, remaining_ms)
             else:
-                self.wait(asked, at_most_ms=left_ms)
-            if asked.answered is None:
-                self._outcome.compare(asked.key, asked.ms, recorded, asked.fault or "no answer")
+                self.wait(request, at_most_ms=remaining_ms)
+            if request.answered is None:
+                self._outcome.compare(request.key, request.ms, recorded, request.fault or NO_RESPONSE)
                 return
             try:
-                answered = asked.answer()
+                actual = request.answer()
             except WireError:
-                self._outcome.compare(asked.key, asked.ms, recorded, "an answer that cannot be read")
+                self._outcome.compare(request.key, request.ms, recorded, "malformed response")
                 return
-            left_ms -= PAUSE_MS
-            new = errors_of(answered).keys() - errors_of(recorded).keys()
-            if left_ms <= 0 or not new:
+            remaining_ms -= RETRY_BACKOFF_MS
+            new_errors = count_errors(actual).keys() - count_errors(recorded).keys()
+            if remaining_ms <= 0 or not new_errors:
                 break
-            if new == {REBALANCES}:
-                if not self._groups.join_again(asked, left_ms):
+            if new_errors == {REBALANCE_IN_PROGRESS}:
+                if not self._groups.join_again(request, remaining_ms):
                     break
-            elif new == {ErrorCode.NOT_COORDINATOR.name}:
-                if not self._go_to_coordinator(asked):
+            elif new_errors == {ErrorCode.NOT_COORDINATOR.name}:
+                if not self._switch_to_coordinator(request):
                     break
-            elif is_too_early(asked.key, answered, new):
-                self._work(lambda: False, self._now_ms() + PAUSE_MS)
+            elif should_retry(request.key, actual, new_errors):
+                self._poll_until(lambda: False, self._now_ms() + RETRY_BACKOFF_MS)
             else:
                 break
-            self.send(asked)
-        self.learn(asked)
-        self._outcome.compare(asked.key, asked.ms, recorded, answered)
+            self.send(request)
+        self.learn(request)
+        self._outcome.compare(request.key, request.ms, recorded, actual)
 
-    def _go_to_coordinator(self, asked: RecordedRequest) -> bool:
-        """Where the client would have gone: the recorded broker was it. Whether that is another one than it has asked."""
-        body, client = asked.body(), self._clients[asked.connection]
+    def _switch_to_coordinator(self, request: RecordedRequest) -> bool:
+        """Point the request's connection at the actual coordinator, and return whether its address changed."""
+        body, client = request.body(), self._clients[request.connection]
         for kind, names in ((GROUP, groups(body)), (TRANSACTION, transactional_ids(body))):
             for name in names:
                 address = self._cluster.address(self._cluster.coordinator(name, kind))
@@ -220,7 +230,7 @@ class Replay:
 
     def _close(self, number: int) -> None:
         client = self._clients[number]
-        self._settle_fetches(client)
+        self._complete_fetches(client)
         if client.link is not None and not client.link.is_over:
             client.link.close()
         self._groups.forget(number)
@@ -231,50 +241,53 @@ class Replay:
 
     def _wait_until_due(self, ms: float) -> None:
         if self._speed:
-            self._work(lambda: False, self._due_ms(ms))
+            self._poll_until(lambda: False, self._due_ms(ms))
 
-    def _work(self, is_done: Callable[[], bool], deadline_ms: float) -> None:
-        """Sends and receives until then."""
+    def _poll_until(self, is_done: Callable[[], bool], deadline_ms: float) -> None:
+        """Send and receive on all connections until `is_done` returns true or the deadline passes."""
         while not is_done():
-            left_ms = deadline_ms - self._now_ms()
-            if left_ms <= 0:
+            remaining_ms = deadline_ms - self._now_ms()
+            if remaining_ms <= 0:
                 return
-            links = {
+            connections = {
                 client.link.stream.fileno(): client.link
                 for client in self._clients.values()
                 if client.link is not None and not client.link.is_over
             }
-            waiting = poll()
-            for fd, link in links.items():
-                waiting.register(fd, link.mask)
-            for fd, _ in waiting.poll(0 if any(link.has_more for link in links.values()) else left_ms):
-                links[fd].go()
+            poller = poll()
+            for fd, connection in connections.items():
+                poller.register(fd, connection.mask)
+            for fd, _ in poller.poll(
+                0 if any(connection.has_more for connection in connections.values()) else remaining_ms
+            ):
+                connections[fd].go()
 
 
-def is_too_early(key: int, answered: Any, errors: Set[str]) -> bool:
-    """Whether a client would ask again. errors: those that the recorded answer does not have."""
-    if key in FETCHES or not errors <= EARLY:
-        return False  # the session of a fetch has gone on
-    partitions = sum(len(row.partition_responses) for row in answered.responses) if key == PRODUCE else 0
-    return key != PRODUCE or sum(errors_of(answered).values()) == partitions  # else some records are written
+def should_retry(key: int, actual: Any, errors: Set[str]) -> bool:
+    """Return whether a client would retry. `errors` are those that the recorded response does not have."""
+    if key in FETCHES or not errors <= NOT_READY_ERRORS:
+        return False  # A fetch cannot be repeated, because its session epoch has advanced.
+    partitions = sum(len(row.partition_responses) for row in actual.responses) if key == PRODUCE else 0
+    # If only some partitions failed, a retry would duplicate the records of the others.
+    return key != PRODUCE or sum(count_errors(actual).values()) == partitions
 
 
-def errors_of(answer: Any) -> Mapping[str, int]:
-    return Counter(errors_in(answer))
+def count_errors(response: Any) -> Mapping[str, int]:
+    return Counter(errors_in(response))
 
 
-def moved(recorded: Any, answered: Any) -> dict[str, Address]:
-    """HOST:PORT of the recorded brokers -> where those are now that have their numbers, or coordinate the same."""
-    now = {identity(row): (row.host, row.port) for row in addresses_in(answered) if row.host}
+def map_addresses(recorded: Any, actual: Any) -> dict[str, Address]:
+    """Map each recorded HOST:PORT to the actual address of the broker with the same node ID or coordinator key."""
+    addresses = {address_key(row): (row.host, row.port) for row in addresses_in(actual) if row.host}
     return {
-        host_and_port((row.host, row.port)): now[identity(row)]
+        host_and_port((row.host, row.port)): addresses[address_key(row)]
         for row in addresses_in(recorded)
-        if row.host and identity(row) in now
+        if row.host and address_key(row) in addresses
     }
 
 
-def identity(row: Any) -> Any:
+def address_key(row: Any) -> Any:
     for name in ("key", "broker_id", "node_id"):
         if hasattr(row, name) and not hasattr(row, "coordinators"):
             return getattr(row, name)
-    return ""  # the only coordinator that was asked for
+    return ""  # FindCoordinator before version 4 has a single coordinator.

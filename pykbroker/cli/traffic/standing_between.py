@@ -1,4 +1,4 @@
-"""What `pykbroker tap` and `pykbroker record` have in common: a tap that runs beside what the command does."""
+"""The options and the startup of the proxy that `pykbroker tap` and `pykbroker record` share."""
 
 from __future__ import annotations
 
@@ -19,65 +19,68 @@ if TYPE_CHECKING:
     from pykbroker.cli.traffic.frames import Room
     from pykbroker.cli.traffic.proxy import Connect, Tap
 
-SWITCH_S = 0.0005
-"""For how long another thread may hold up those that pass bytes on."""
+SWITCH_INTERVAL_S = 0.0005
+"""The interpreter's thread switch interval. It limits how long decoding and printing delay the forwarding threads."""
 
 
 class Between(Options):
-    """Where a tap stands."""
+    """The addresses of the proxy and of the cluster."""
 
     upstream: str = option(
-        "HOST:PORT", "A broker. The others of its cluster are found.", usual="127.0.0.1:9092"
+        "HOST:PORT", "A broker of the cluster. The others are discovered.", usual="127.0.0.1:9092"
     )
     listen: str = option(
         "HOST:PORT",
-        "Where clients connect instead. Other brokers get the next free ports.",
+        "Address for clients to connect to. Further brokers get the next free ports.",
         usual="127.0.0.1:19092",
     )
-    advertise: str | None = option("HOST", "Under which name clients reach this machine. [as they came]")
+    advertise: str | None = option(
+        "HOST", "Host name to advertise to clients. [the address that they connected to]"
+    )
     upstream_config: str | None = option(
         "FILE",
-        "Client settings for brokers that want TLS or a login. Clients then connect here in the clear.",
+        "Client properties for brokers that require TLS or SASL. Clients then connect with PLAINTEXT.",
     )
 
 
 @contextmanager
-def running_tap(options: Between, audience: Audience, room: Room | None = None) -> Iterator[Tap]:
+def running_tap(options: Between, listener: Audience, budget: Room | None = None) -> Iterator[Tap]:
     from pykbroker.cli.traffic.proxy import Tap
     from pykbroker.cli.traffic.viewer import say_of_tap
 
-    broker = address_of("--upstream", options.upstream)
-    own = address_of("--listen", options.listen)
+    broker = parse_address("--upstream", options.upstream)
+    listen = parse_address("--listen", options.listen)
     connect = way_to_brokers(options.upstream_config)
     try:
-        tap = Tap(broker, own, connect, audience, say_of_tap, options.advertise, room)
+        tap = Tap(broker, listen, connect, listener, say_of_tap, options.advertise, budget)
     except OSError as error:
         raise Failed(f"--listen {options.listen}: {error.strerror}", ExitCode.UNAVAILABLE) from None
-    sys.setswitchinterval(SWITCH_S)
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
     thread = threading.Thread(target=tap.run, daemon=True)
     try:
         thread.start()
+        # This is the ready line. Programs read the port from it, so its text must not change.
         say_of_tap(
-            f"clients of {host_and_port((own[0], tap.port))} reach {host_and_port(broker)}; Ctrl-C ends it"
+            f"clients of {host_and_port((listen[0], tap.port))} reach {host_and_port(broker)}; Ctrl-C ends it"
         )
-        if options.upstream_config is not None and not is_loopback(own[0]):
+        if options.upstream_config is not None and not is_loopback(listen[0]):
             say_of_tap(
-                f"warning: any host that reaches {host_and_port((own[0], tap.port))} connects without TLS or"
+                f"warning: any host that reaches {host_and_port((listen[0], tap.port))} connects without TLS or"
                 f" authentication, and uses the credentials in {options.upstream_config}"
             )
         try:
             connect(*broker).close()
-        except (OSError, StartError, WireError) as error:  # it may come later
+        except (OSError, StartError, WireError) as error:  # The broker may start later.
             cause = error.strerror if isinstance(error, OSError) and error.strerror else error
-            say_of_tap(f"{host_and_port(broker)} does not answer yet: {cause}")
+            say_of_tap(f"cannot connect to {host_and_port(broker)} yet: {cause}")
         yield tap
     finally:
-        if thread.is_alive():  # Ctrl-C may come at any time
+        if thread.is_alive():  # Ctrl-C can arrive before the thread has started.
             tap.close()
             thread.join()
 
 
-def address_of(option: str, text: str) -> tuple[str, int]:
+def parse_address(option: str, text: str) -> tuple[str, int]:
     from pykbroker.text import addresses
 
     try:

@@ -1,71 +1,80 @@
-"""Prints exchanges as they come."""
+"""Listeners that print exchanges."""
 
 from __future__ import annotations
 
 import queue
 import sys
 from contextlib import suppress
+from typing import Protocol
 
-from pykbroker.cli.tap import View
 from pykbroker.cli.terminal_text import on_one_line
 from pykbroker.cli.traffic.about import About, Names
 from pykbroker.cli.traffic.conversation import Audience, Exchange
 from pykbroker.cli.traffic.printing import request_text
 from pykbroker.program_log import tell
 
-MOST_WAITING = 10_000
+MAX_QUEUED_EXCHANGES = 10_000
+
+
+class ExchangeView(Protocol):
+    """The options of `pykbroker tap` that select exchanges and their output format."""
+
+    output: str
+    full: bool
+
+    def takes(self, summary: About, /) -> bool: ...
 
 
 class Printer(Audience):
-    """At once, in the thread that brings them."""
+    """Prints each exchange immediately, in the caller's thread."""
 
-    def __init__(self, form: View) -> None:
-        self._form = form
+    def __init__(self, view: ExchangeView) -> None:
+        self._view = view
         self._names = Names()
 
     def answered(self, exchange: Exchange) -> None:
-        """Raises: OSError where standard output takes nothing."""
-        about = About(exchange, self._names)
-        if self._form.takes(about):
-            print(request_text(about, self._form.output, self._form.full))
+        """Print an exchange that passes the filter. Raise OSError if standard output fails."""
+        summary = About(exchange, self._names)
+        if self._view.takes(summary):
+            print(request_text(summary, self._view.output, self._view.full))
         exchange.free()
 
 
 class Viewer(Audience):
-    """In the thread that calls `run`. Those that bring them never wait. missed: what a slow terminal could not take."""
+    """Prints exchanges in the thread that calls `run`. It drops them rather than block a connection, and counts those."""
 
-    def __init__(self, form: View) -> None:
-        self._printer = Printer(form)
-        self._waiting: queue.Queue[Exchange] = queue.Queue(MOST_WAITING)
+    def __init__(self, view: ExchangeView) -> None:
+        self._printer = Printer(view)
+        self._queue: queue.Queue[Exchange] = queue.Queue(MAX_QUEUED_EXCHANGES)
         self.missed = 0
         self._is_closed = False
 
     def answered(self, exchange: Exchange) -> None:
         if not exchange.lacks_room and not self._is_closed:
             with suppress(queue.Full):
-                self._waiting.put_nowait(exchange)
+                self._queue.put_nowait(exchange)
                 return
         exchange.free()
         self.missed += 1
 
     def run(self) -> None:
-        """Until Ctrl-C. Raises: KeyboardInterrupt, OSError."""
+        """Print exchanges until KeyboardInterrupt, or until standard output raises OSError."""
         while True:
-            self._printer.answered(self._waiting.get())
-            if self._waiting.empty():
+            self._printer.answered(self._queue.get())
+            if self._queue.empty():
                 sys.stdout.flush()
                 if self.missed:
-                    missed, self.missed = self.missed, 0
-                    say_of_tap(f"{missed} exchanges were too many to be shown")
+                    dropped, self.missed = self.missed, 0
+                    say_of_tap(f"output is too slow: {dropped} exchanges were not shown")
 
     def close(self) -> None:
-        """Nothing is shown any more."""
+        """Discard the queued exchanges and all later ones."""
         self._is_closed = True
         with suppress(queue.Empty):
             while True:
-                self._waiting.get_nowait().free()
+                self._queue.get_nowait().free()
 
 
 def say_of_tap(text: str) -> None:
-    """What is about the tap itself. Clients go on where nobody reads it any more (tap 2>&1 | less)."""
+    """Print a message about the tool itself to stderr. A closed pipe (`tap 2>&1 | less`) must not affect the clients."""
     tell(sys.stderr, f"pykbroker: {on_one_line(text)}")

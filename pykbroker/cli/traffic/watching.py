@@ -1,7 +1,7 @@
-"""The conversations in a capture: those that begin like a Kafka client, on whatever port.
+"""The decoder for Kafka connections in a packet capture. It recognizes them by their first request, on any port.
 
-Where a connection was there before the capture began, or bytes of it are missing, the next segment that can begin a message
-is taken for one.
+If a connection is older than the capture, or the capture has a gap, decoding resumes at the next segment that looks
+like the start of a message.
 """
 
 from __future__ import annotations
@@ -18,48 +18,53 @@ from wire.framing import LENGTH_BYTES, foreign_protocol
 from wire.headers import parse_request_header
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
-LARGEST_REQUEST = 100 * 1024 * 1024  # socket.request.max.bytes
-MOST_CONNECTIONS = 100_000
+MAX_REQUEST_BYTES = 100 * 1024 * 1024  # Kafka's default for socket.request.max.bytes.
+MAX_CONNECTIONS = 100_000
 
 
 class TrafficWatcher:
-    """audience, say: as for a Conversation. encrypted: connections that cannot be read."""
+    """Passes the exchanges in a capture to a listener, and counts the TLS connections, which it cannot decode."""
 
-    def __init__(self, audience: Audience, say: Callable[[str], None], room: Room | None = None) -> None:
-        self._audience = audience
-        self._say = say
-        self._room = room or Room()
-        self._connections: dict[frozenset[str], Connection] = {}
+    def __init__(self, listener: Audience, report: Callable[[str], None], budget: Room | None = None) -> None:
+        self._listener = listener
+        self._report = report
+        self._budget = budget or Room()
+        self._connections: dict[frozenset[str], TcpConnection] = {}
         self._count = 0
         self.encrypted = 0
 
     def watch(self, packets: Iterable[Packet]) -> None:
-        """Raises: NoCapture."""
+        """Decode all packets. Raise `InvalidCaptureError` for a corrupt capture."""
         for packet in packets:
             segment = segment_of(packet)
             if segment is not None:
-                self._take(segment)
+                self._route(segment)
         for key in list(self._connections):
             self._end(key)
 
-    def _take(self, segment: Segment) -> None:
+    def _route(self, segment: Segment) -> None:
         key = frozenset((segment.source, segment.target))
-        found = self._connections.get(key)
-        if found is not None and segment.flags & SYN and not segment.flags & ACK and found.is_new(segment):
-            self._end(key)  # the port is used again
-            found = None
-        if found is None:
-            if len(self._connections) >= MOST_CONNECTIONS:
+        connection = self._connections.get(key)
+        if (
+            connection is not None
+            and segment.flags & SYN
+            and not segment.flags & ACK
+            and connection.is_new(segment)
+        ):
+            self._end(key)  # A new connection reuses the port.
+            connection = None
+        if connection is None:
+            if len(self._connections) >= MAX_CONNECTIONS:
                 self._end(next(iter(self._connections)))
-            found = self._connections[key] = Connection(self._conversation)
-        found.take(segment)
-        if found.is_over:
+            connection = self._connections[key] = TcpConnection(self._new_conversation)
+        connection.add_segment(segment)
+        if connection.is_closed:
             self._end(key)
 
-    def _conversation(self, client: str, broker: str) -> Conversation:
+    def _new_conversation(self, client: str, broker: str) -> Conversation:
         self._count += 1
         peers = Peers(self._count, client, broker)
-        return Conversation(peers, self._audience, self._say, self._room)
+        return Conversation(peers, self._listener, self._report, self._budget)
 
     def _end(self, key: frozenset[str]) -> None:
         connection = self._connections.pop(key)
@@ -67,95 +72,95 @@ class TrafficWatcher:
         self.encrypted += connection.is_encrypted
 
 
-class Connection:
-    """converse: begins a conversation, when it is known who is the client."""
+class TcpConnection:
+    """One TCP connection. It calls `new_conversation` once it knows which end is the client."""
 
-    def __init__(self, converse: Callable[[str, str], Conversation]) -> None:
-        self._converse = converse
-        self._ways: dict[str, Reassembly] = {}
+    def __init__(self, new_conversation: Callable[[str, str], Conversation]) -> None:
+        self._new_conversation = new_conversation
+        self._streams: dict[str, Reassembly] = {}
         self._client: str | None = None
-        self._first: int | None = None
+        self._initial_sequence: int | None = None
         self._conversation: Conversation | None = None
-        self._is_lost = {True: True, False: True}  # of the client's side, of the broker's
-        self._ended: set[str] = set()
-        self.is_over = self.is_foreign = self.is_encrypted = False
+        self._is_out_of_sync = {True: True, False: True}  # Indexed by `is_client`.
+        self._fin_senders: set[str] = set()
+        self.is_closed = self.is_foreign = self.is_encrypted = False
 
     def is_new(self, segment: Segment) -> bool:
-        """Whether this SYN begins another connection between the same ports."""
-        return self._first != segment.sequence
+        """Return whether this SYN starts another connection between the same ports."""
+        return self._initial_sequence != segment.sequence
 
-    def take(self, segment: Segment) -> None:
-        way = self._ways.setdefault(segment.source, Reassembly())
+    def add_segment(self, segment: Segment) -> None:
+        stream = self._streams.setdefault(segment.source, Reassembly())
         if segment.flags & SYN:
-            way.begin(segment.sequence)
+            stream.begin(segment.sequence)
             self._client = segment.target if segment.flags & ACK else segment.source
             if not segment.flags & ACK:
-                self._first = segment.sequence
+                self._initial_sequence = segment.sequence
             return
-        moment = Moment(segment.packet.ns // 1_000_000, segment.packet.ns, segment.packet.number)
-        other = self._ways.get(segment.target)
+        timestamp = Moment(segment.packet.ns // 1_000_000, segment.packet.ns, segment.packet.number)
+        other = self._streams.get(segment.target)
         if segment.flags & ACK and other is not None and other.next is not None:
             for part in other.acknowledge(segment.acknowledged):
-                self._pass(segment.target, part, moment)
-        for part in way.add(segment.sequence, segment.data, segment.missing):
-            self._pass(segment.source, part, moment)
+                self._deliver(segment.target, part, timestamp)
+        for part in stream.add(segment.sequence, segment.data, segment.missing):
+            self._deliver(segment.source, part, timestamp)
         if segment.flags & FIN:
-            self._ended.add(segment.source)
-        self.is_over = bool(segment.flags & RST) or len(self._ended) == 2
+            self._fin_senders.add(segment.source)
+        self.is_closed = bool(segment.flags & RST) or len(self._fin_senders) == 2
 
     def end(self) -> None:
-        for source, way in self._ways.items():
-            while parts := way.give_up():
+        for source, stream in self._streams.items():
+            while parts := stream.give_up():
                 for part in parts:
-                    self._pass(source, part, Moment(0, 0))
+                    self._deliver(source, part, Moment(0, 0))
         if self._conversation is not None:
             self._conversation.end()
 
-    def _pass(self, source: str, part: StreamPart, moment: Moment) -> None:
+    def _deliver(self, source: str, part: StreamPart, timestamp: Moment) -> None:
         if self.is_foreign or self.is_encrypted:
             return
         if self._conversation is None and not self._begin(source, part.data):
             return
         assert self._conversation is not None
         is_client = source == self._client
-        if part.is_behind_gap or self._is_lost[is_client]:
-            self._is_lost[is_client] = not self._resume(is_client, part.data)
-            if self._is_lost[is_client]:
+        if part.is_behind_gap or self._is_out_of_sync[is_client]:
+            self._is_out_of_sync[is_client] = not self._resume(is_client, part.data)
+            if self._is_out_of_sync[is_client]:
                 return
         if is_client:
-            self._conversation.asked(part.data, moment)
+            self._conversation.asked(part.data, timestamp)
         else:
-            self._conversation.answered(part.data, moment)
+            self._conversation.answered(part.data, timestamp)
 
     def _begin(self, source: str, data: bytes) -> bool:
-        """Whether this is the beginning of a conversation that can be read."""
+        """Start a conversation if `data` begins with a Kafka request, and return whether it does."""
         if self._client not in (None, source):
-            return False  # a broker does not speak first
-        if not begins_request(data):
+            return False  # A broker never sends first.
+        if not starts_with_request(data):
             if self._client is not None:
                 self.is_encrypted = "TLS" in foreign_protocol(data[:4])
                 self.is_foreign = not self.is_encrypted
             return False
         self._client = source
-        (broker,) = {*self._ways} - {source} or {"?"}
-        self._conversation = self._converse(source, broker)
+        (broker,) = {*self._streams} - {source} or {"?"}
+        self._conversation = self._new_conversation(source, broker)
         return True
 
     def _resume(self, is_client: bool, data: bytes) -> bool:
-        """Whether a message begins here."""
+        """Resynchronize one direction after a gap, and return whether a message starts at `data`."""
         assert self._conversation is not None
         if is_client:
             self._conversation.resume_requests()
-            return begins_request(data)
+            return starts_with_request(data)
         self._conversation.resume_answers()
         correlation_id = int.from_bytes(data[LENGTH_BYTES : LENGTH_BYTES + 4], "big", signed=True)
         return len(data) >= LENGTH_BYTES + 4 and self._conversation.awaits(correlation_id)
 
 
-def begins_request(data: bytes) -> bool:
-    """Whether these bytes begin like one. An answer may look like the header of a request, but hardly like a whole one."""
+def starts_with_request(data: bytes) -> bool:
+    """Return whether `data` starts with a request. A response can resemble a request header, but rarely a whole request."""
     size = int.from_bytes(data[:LENGTH_BYTES], "big", signed=True)
-    if not REQUEST_HEAD <= size <= LARGEST_REQUEST:
+    if not REQUEST_HEAD <= size <= MAX_REQUEST_BYTES:
         return False
     frame = data[LENGTH_BYTES : LENGTH_BYTES + size]
     try:

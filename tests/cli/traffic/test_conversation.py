@@ -69,7 +69,7 @@ def test_other_protocols_pass_unread() -> None:
     talk.ask(b"GET / HTTP/1.1\r\n\r\n")
     assert talk.reply(b"HTTP/1.1 200 OK\r\n") == b"HTTP/1.1 200 OK\r\n"
     assert talk.said == [
-        "client:1: the client's side: it is HTTP, not a Kafka request; its bytes pass unread"
+        "client:1: cannot decode the client's data: it is HTTP, not a Kafka request; forwarding it unchanged"
     ]
     talk = Talk()
     assert talk.reply(b"\x15\x03\x01\0\2\2\x28") == b"\x15\x03\x01\0\2\2\x28", (
@@ -91,7 +91,7 @@ def test_what_cannot_be_read_passes_unchanged() -> None:
     talk.ask(request(MetadataRequest, 12, 1))
     broken = frame([b"\0\0\0\1\0\xff\xff\xff"])
     assert talk.reply(broken) == broken
-    assert "clients may leave the tap" in talk.told[0].notes[0]
+    assert "clients may bypass the tap" in talk.told[0].notes[0]
 
 
 def test_an_end_in_the_middle() -> None:
@@ -101,7 +101,7 @@ def test_an_end_in_the_middle() -> None:
     assert talk.reply(told[:-1]) == b"", "its addresses have to be changed first"
     assert talk.conversation.rest() == told[:-1]
     talk.conversation.end()
-    assert [each.notes for each in talk.told] == [["its answer is cut off"], ["no answer"]]
+    assert [each.notes for each in talk.told] == [["the response is truncated"], ["no answer"]]
 
 
 def test_large_messages_are_not_kept() -> None:

@@ -77,8 +77,8 @@ def test_a_transaction_and_a_group(broker: Broker, run: Run, tmp_path: Path) -> 
     run("topic", "create", "another", "--partitions", "5")
     done = run("replay", str(path), "--speed", "max")
     assert (done.code, done.out) == (0, ""), done.out
-    assert "topic orders is made: the recorded broker had it with 2 partitions\n" in done.err
-    assert "0 answers with other errors" in done.err
+    assert "created topic orders with 2 partitions, as on the recorded broker\n" in done.err
+    assert "0 responses with different errors" in done.err
     assert run("consume", "orders", "--stop-at-end", "--committed").out == "kept\n"
     assert run("lag").out == lag
     again = run("replay", str(path), "--speed", "max", "--output", "json")
@@ -211,16 +211,16 @@ def test_a_recording_is_bounded(tmp_path: Path) -> None:
     recorder.close()
     assert (tmp_path / "r").stat().st_size <= 250
     assert said == [
-        "the recording is as large as --max-size allows; nothing more is recorded, and clients can go on"
+        "the recording has reached --max-size; recording has stopped, but clients are not affected"
     ]
 
 
 @pytest.mark.parametrize(
     ("content", "why"),
     [
-        (b"", "`pykbroker record` has not written it"),
-        (b'{"pykbroker_recording": 2, "began_ms": 0}\n', "its format is 2"),
-        (first_line(0) + b'{"ms": 1, "connection": 1, "request": "?"}\n', "line 2 is damaged"),
+        (b"", "not written by `pykbroker record`"),
+        (b'{"pykbroker_recording": 2, "began_ms": 0}\n', "the file has format 2"),
+        (first_line(0) + b'{"ms": 1, "connection": 1, "request": "?"}\n', "line 2 is corrupt"),
         (first_line(0) + b'{"ms": 1, "connection": 1, "request": "AAAA"}\n', "malformed"),
     ],
 )

@@ -149,7 +149,7 @@ def test_secrets_are_hidden() -> None:
 
 
 def about_faults(one: Exchange) -> list[str]:
-    return [fault for fault in About(one, Names()).faults if "cannot be read" in fault]
+    return [fault for fault in About(one, Names()).faults if "cannot decode" in fault]
 
 
 def fields_of(struct: Any) -> dict[str, Any]:
@@ -168,6 +168,6 @@ def test_secrets_that_cannot_be_read_are_hidden() -> None:
 def test_a_malformed_request_is_shown_as_far_as_it_goes() -> None:
     broken = frame([b"\0\x03\0\x0c\0\0\0\1\0\2me\0", b"\x7f"])
     text = shown(exchange(broken, frame([b"\0\0\0\1"])), full=True)
-    assert "the request cannot be read" in text
+    assert "cannot decode the request" in text
     assert "topics" in text
     assert "^^" in text

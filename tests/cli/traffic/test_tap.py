@@ -79,7 +79,7 @@ def test_a_broker_that_is_not_there(anywhere: Run) -> None:
         done = anywhere("topics", "--bootstrap-server", tapped.address)
         tapped.close()
     assert done.code == 69
-    assert "cannot be reached" in tapped.said[0]
+    assert "cannot connect to" in tapped.said[0]
 
 
 def test_a_broker_that_wants_tls_and_a_login(anywhere: Run, tmp_path: Path) -> None:
