@@ -49,7 +49,7 @@ def main() -> None:
                 page.open(f"{site.url}/#/topics/orders")
                 page.wait(f"document.querySelectorAll('.open').length === {COUNT}")
                 page.run("document.querySelectorAll('.open')[1].click()")
-                page.wait("document.querySelector('.whole pre')")
+                page.wait("document.querySelector('.details pre')")
                 FILE.write_bytes(page.picture())
             finally:
                 page.close()

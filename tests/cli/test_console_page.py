@@ -102,11 +102,11 @@ def test_a_record_is_written_again(page: Page, broker: Broker) -> None:
     go(page, "#/topics/orders")
     page.wait("document.querySelector('.open')")
     page.run("document.querySelector('.open').click()")
-    page.wait("document.querySelector('.again')")
-    page.run("document.querySelector('.again').click()")
+    page.wait("document.querySelector('.resend')")
+    page.run("document.querySelector('.resend').click()")
     write(page, "Value", "three\nfour")
     press(page, "Continue")
-    press(page, "Write record")
+    press(page, "Produce")
     page.wait("document.querySelector('.notice')")
     first, again = broker.records("orders")
     assert (again.key, again.value, again.headers) == (first.key, b"three\r\nfour", first.headers)
@@ -138,7 +138,7 @@ def test_lag_is_drawn(page: Page, broker: Broker) -> None:
     go(page, "#/groups/billing")
     page.wait("document.querySelector('h1')?.innerText === 'billing'")
     refresh(page)
-    page.wait("document.querySelector('svg[role=img]')?.getAttribute('aria-label').includes('at most 2')")
+    page.wait("document.querySelector('svg[role=img]')?.getAttribute('aria-label').includes('peak 2')")
     move = "document.querySelector('svg').dispatchEvent(new PointerEvent('pointermove', {clientX: 200}))"
     assert page.run(f"{move}, document.querySelector('figcaption').innerText").startswith("2 at ")
 
@@ -150,14 +150,14 @@ def test_a_broker_that_goes_and_comes_back(page: Page, broker: Broker) -> None:
     page.wait("document.querySelector('tbody a')")
     with broker.faults.down():
         refresh(page)
-        page.wait("document.querySelector('.trouble')?.innerText.includes('No broker answers')")
+        page.wait("document.querySelector('.error')?.innerText.includes('No broker is reachable')")
         assert page.run("document.querySelector('tbody a').innerText") == "orders"
         go(page, "#/topics/orders/settings")
-        page.wait("document.querySelector('.empty')?.innerText.includes('tries again')")
+        page.wait("document.querySelector('.empty')?.innerText.includes('retries')")
         assert page.run("document.querySelector('h1').innerText") == "orders"
     refresh(page)
     page.wait("document.querySelector('.link')")
-    assert page.run("document.querySelector('.trouble')") is None
+    assert page.run("document.querySelector('.error')") is None
 
 
 def test_the_focus_goes_along(page: Page, broker: Broker) -> None:
@@ -202,7 +202,7 @@ def test_reading_by_keys_and_deleting(one_page: Page, broker: Broker) -> None:
             page.said.clear()
             page.look(*PHONE)
             page.open(site.port.url)
-            page.wait("document.querySelector('.empty')?.innerText.includes('whole link')")
+            page.wait("document.querySelector('.empty')?.innerText.includes('full link')")
             page.run(f"location.hash = 'token={site.token}'")
             read_by_keys(page)
             names_stay_text(page)
@@ -220,7 +220,7 @@ def read_by_keys(page: Page) -> None:
     for count in (2, 3):
         page.press("ArrowDown")
         page.press("Enter", "\r")
-        page.wait(f"document.querySelectorAll('.whole pre').length === {count}")
+        page.wait(f"document.querySelectorAll('.details pre').length === {count}")
     shown = page.run("[...document.querySelectorAll('pre, .headers dt')].map((each) => each.innerText)")
     assert shown == [MARKUP, MARKUP, MARKUP, '{\n  "id": 12345678901234567890,\n  "paid": true\n}']
     assert page.run("document.documentElement.scrollWidth") <= 390

@@ -317,8 +317,8 @@ def test_web_page_edits_a_decoded_record(
         page.run("location.hash = 'topics/orders/records'")
         page.wait("document.querySelector('tr.record button.open')")
         page.run("document.querySelector('tr.record button.open').click()")
-        page.wait("document.querySelector('tr.whole pre')")
-        page.run("document.querySelector('button.again').click()")
+        page.wait("document.querySelector('tr.details pre')")
+        page.run("document.querySelector('button.resend').click()")
         page.wait("document.querySelector('textarea')")
         assert json.loads(page.run("document.querySelector('textarea').value")) == ORDER
         assert page.said == []

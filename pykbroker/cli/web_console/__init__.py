@@ -1,5 +1,5 @@
-"""The console in the browser: one page, and what it asks for as JSON. docs/console.md tells how it is used.
+"""The web console: a single-page application (`page/`) and its JSON API. docs/console.md describes its use.
 
-`entrance.py` opens the port, and has the rest imported when a browser comes, so that `pykbroker dev` starts no later for it.
-`site.py` decides who is answered, and sends the files of `page/`; `answers.py` has the table of what can be asked.
+listener.py opens the port, and imports the rest on the first connection, so the console does not slow down the startup
+of `pykbroker dev`. server.py checks access and serves the files. routes.py maps API paths to their handlers.
 """

@@ -1,4 +1,4 @@
-"""What the page can ask for, by the paths of its requests."""
+"""The routes of the console's JSON API."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from pykbroker.testing.further_brokers import FurtherBrokers
     from pykbroker.testing.requests import Requests
 
-Answer = Callable[[Cluster, AskedValues], Any]
+Handler = Callable[[Cluster, AskedValues], Any]
 
-LOOKS: Mapping[str, Answer] = {
+LOOKS: Mapping[str, Handler] = {
     "cluster": brokers.show_cluster,
     "brokers": brokers.list_brokers,
     "topics": topics.list_topics,
@@ -35,7 +35,7 @@ LOOKS: Mapping[str, Answer] = {
     "group": groups.show_group,
     "lags": groups.list_lags,
 }
-CHANGES: Mapping[str, Answer] = {
+POST_ROUTES: Mapping[str, Handler] = {
     "create-topic": changes.make_topic,
     "delete-topic": changes.delete_topic,
     "change-setting": changes.change_setting,
@@ -45,8 +45,13 @@ CHANGES: Mapping[str, Answer] = {
 
 
 class Answers(NamedTuple):
-    """requests: of the broker that `pykbroker dev` runs in this process. may_write: `--write` was given. further: those that
-    tests have asked for there. schemas: by which records are shown and written.
+    """Dispatches API requests to their handlers.
+
+    Attributes:
+        requests: The request log of the broker that `pykbroker dev` runs in this process.
+        may_write: Whether POST routes are allowed (`--write`).
+        further: The additional brokers that tests have started in `pykbroker dev`.
+        schemas: The schema registry for decoding and encoding records.
     """
 
     clusters: Clusters
@@ -56,48 +61,48 @@ class Answers(NamedTuple):
     schemas: SchemaSource | None = None
 
     def to(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
-        asked = AskedValues(values, self.schemas)
-        if method == "POST" and name in CHANGES:
+        params = AskedValues(values, self.schemas)
+        if method == "POST" and name in POST_ROUTES:
             if not self.may_write:
-                raise HttpRefusal(403, "this console only shows; `pykbroker console --write` also changes")
-            return self.clusters.change(lambda cluster: CHANGES[name](cluster, asked))
+                raise HttpRefusal(403, "the console is read-only; start it with `pykbroker console --write`")
+            return self.clusters.change(lambda cluster: POST_ROUTES[name](cluster, params))
         if method == "GET" and name in LOOKS:
-            return self._look(name, asked)
+            return self._get(name, params)
         if method == "GET" and name in ("requests", "request") and self.requests is not None:
             from pykbroker.cli.web_console.client_requests import list_requests, show_request
 
-            return (list_requests if name == "requests" else show_request)(self.requests, asked)
+            return (list_requests if name == "requests" else show_request)(self.requests, params)
         raise HttpRefusal(404, "the console has no such page")
 
-    def _look(self, name: str, asked: AskedValues) -> Any:
+    def _get(self, name: str, params: AskedValues) -> Any:
         address, lags = self.clusters.bootstrap_server, self.clusters.lags
         try:
-            found = self.clusters.look(lambda cluster: LOOKS[name](cluster, asked))
+            result = self.clusters.look(lambda cluster: LOOKS[name](cluster, params))
         except NotReached:
             lags.break_off(address)
             raise
         if name == "cluster":
-            return found | self._own()
+            return result | self._console_info()
         if name == "lags":
-            lags.note(address, found)
+            lags.note(address, result)
             return {}
         if name == "group":
-            lags.note(address, {found["name"]: found["lag"]})
-            return found | {"lags": lags.of(address, found["name"])}
-        return found
+            lags.note(address, {result["name"]: result["lag"]})
+            return result | {"lags": lags.of(address, result["name"])}
+        return result
 
     def about(self, broker: str, method: str, name: str, values: Mapping[str, Any]) -> Any:
-        """The same of a further broker."""
-        found = self.further and self.further.all().get(broker)
-        if not found:
-            raise NotReached(f"There is no broker {broker[:200]} now.")
-        login = ClientSettings(found.client_settings("java"))
-        with Clusters(found.bootstrap_servers, login, self.clusters.lags) as clusters:
-            own = self._replace(clusters=clusters, requests=found.requests, schemas=None)
-            answer = own.to(method, name, values)
-        return answer | {"name": broker} if name == "cluster" else answer
+        """Handle a request for one of the additional brokers."""
+        target = self.further and self.further.all().get(broker)
+        if not target:
+            raise NotReached(f"Broker {broker[:200]} is not running.")
+        settings = ClientSettings(target.client_settings("java"))
+        with Clusters(target.bootstrap_servers, settings, self.clusters.lags) as clusters:
+            api = self._replace(clusters=clusters, requests=target.requests, schemas=None)
+            result = api.to(method, name, values)
+        return result | {"name": broker} if name == "cluster" else result
 
-    def _own(self) -> dict[str, Any]:
+    def _console_info(self) -> dict[str, Any]:
         return {
             "address": self.clusters.bootstrap_server,
             "may_write": self.may_write,
@@ -109,7 +114,7 @@ class Answers(NamedTuple):
 
 
 def status_of(error: StartError) -> tuple[int, str]:
-    """Of HTTP, and which kind of trouble the page is to tell of."""
+    """Return the HTTP status for an error, and the `kind` by which the page chooses its heading."""
     if isinstance(error.__cause__, LoginFailed):
         return 502, "login"
     if isinstance(error, Missing):

@@ -1,4 +1,4 @@
-"""The brokers of the cluster, and topics whose replicas are not all in sync."""
+"""API handlers for the brokers, and for the topics with offline or under-replicated partitions."""
 
 from __future__ import annotations
 
@@ -11,56 +11,56 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.failure import Failed
 from wire.messages.metadata import MetadataRequest
 
-MOST_TOPICS = 200
+MAX_TOPICS = 200
 
 
 def show_cluster(cluster: Cluster, _: AskedValues) -> Any:
-    found = cluster.metadata(MetadataRequest(topics=[]))
-    return {"id": found.cluster_id, "brokers": len(found.brokers), "controller": found.controller_id}
+    metadata = cluster.metadata(MetadataRequest(topics=[]))
+    return {"id": metadata.cluster_id, "brokers": len(metadata.brokers), "controller": metadata.controller_id}
 
 
 def list_brokers(cluster: Cluster, _: AskedValues) -> Any:
-    """Also those that are gone and have replicas."""
-    found = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-    leads: Counter[int] = Counter()
-    has: Counter[int] = Counter()
-    lacks: Counter[int] = Counter()
-    for topic in found.topics:
+    """List the brokers, including offline ones that have replicas, and the unhealthy topics."""
+    metadata = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    leaders: Counter[int] = Counter()
+    replicas: Counter[int] = Counter()
+    out_of_sync: Counter[int] = Counter()
+    for topic in metadata.topics:
         for each in topic.partitions:
-            leads[each.leader_id] += 1
-            has.update(each.replica_nodes)
-            lacks.update(set(each.replica_nodes) - set(each.isr_nodes))
-    there = {broker.node_id: broker for broker in found.brokers}
+            leaders[each.leader_id] += 1
+            replicas.update(each.replica_nodes)
+            out_of_sync.update(set(each.replica_nodes) - set(each.isr_nodes))
+    online = {broker.node_id: broker for broker in metadata.brokers}
     rows = []
-    for node in sorted(there.keys() | has.keys()):
-        broker = there.get(node)
+    for node in sorted(online.keys() | replicas.keys()):
+        broker = online.get(node)
         rows.append(
             {
                 "id": node,
                 "address": None if broker is None else f"{broker.host}:{broker.port}",
                 "rack": None if broker is None else broker.rack,
-                "leads": leads[node],
-                "replicas": has[node],
-                "behind": lacks[node],
-                "disks": [] if broker is None else disks(cluster, node),
+                "leads": leaders[node],
+                "replicas": replicas[node],
+                "behind": out_of_sync[node],
+                "disks": [] if broker is None else describe_disks(cluster, node),
             }
         )
-    health_of = {topic.name or "": health(topic.partitions) for topic in found.topics}
-    troubled = [(name, each) for name, each in health_of.items() if any(each.values())]
-    troubled.sort(key=lambda row: (-row[1]["leaderless"], row[0]))
+    health_of = {topic.name or "": health(topic.partitions) for topic in metadata.topics}
+    unhealthy = [(name, each) for name, each in health_of.items() if any(each.values())]
+    unhealthy.sort(key=lambda row: (-row[1]["leaderless"], row[0]))
     return {
-        "controller": found.controller_id,
+        "controller": metadata.controller_id,
         "brokers": rows,
-        "troubled_count": len(troubled),
-        "troubled": [{"topic": name} | each for name, each in troubled[:MOST_TOPICS]],
+        "troubled_count": len(unhealthy),
+        "troubled": [{"topic": name} | each for name, each in unhealthy[:MAX_TOPICS]],
     }
 
 
-def disks(cluster: Cluster, node: int) -> list[Any]:
-    """Log directories, and the room on their disks; nothing if the broker does not tell."""
+def describe_disks(cluster: Cluster, node: int) -> list[Any]:
+    """Return a broker's log directories with their total and free space, or nothing if it does not report them."""
     try:
-        found = log_dirs(cluster, node, [])
-    except Failed:  # it has only just gone
+        results = log_dirs(cluster, node, [])
+    except Failed:  # The broker has just gone offline.
         return []
     return [
         {
@@ -68,5 +68,5 @@ def disks(cluster: Cluster, node: int) -> list[Any]:
             "total": row.total_bytes if row.total_bytes >= 0 else None,
             "free": row.usable_bytes if row.usable_bytes >= 0 else None,
         }
-        for row in found
+        for row in results
     ]

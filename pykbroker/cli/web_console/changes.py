@@ -1,7 +1,7 @@
-"""What `--write` allows. The page asks before it sends any of it.
+"""API handlers that change the cluster and require `--write`. The page asks for confirmation before it calls them.
 
-Bytes come as the page has them from `shown_bytes.py`. What it does not send of a record is taken from the one that it is
-like: what nobody has edited stays as it is to the last byte, however large it is and whatever a browser makes of it.
+Bytes arrive in the encoding of json_bytes.py. When the page resends a record, it omits the parts that the user has not
+edited, and the server copies them from the original. So they stay byte-identical, even if a browser cannot hold them.
 """
 
 from __future__ import annotations
@@ -23,36 +23,38 @@ from pykbroker.machine.clock import SystemClock
 from wire.records.record import Record
 
 
-def make_topic(cluster: Cluster, asked: AskedValues) -> Any:
-    """name; partitions, replicas: as the broker's settings say if they are missing; settings."""
-    name = asked.text("name")
-    numbers = asked.number_if_any("partitions", 1), asked.number_if_any("replicas", 1)
-    row = create_topic(cluster, name, *numbers, asked.pairs("settings"))
+def make_topic(cluster: Cluster, params: AskedValues) -> Any:
+    """Create topic `name` with `settings`. `partitions` and `replicas` default to the broker's settings."""
+    name = params.text("name")
+    numbers = params.number_if_any("partitions", 1), params.number_if_any("replicas", 1)
+    row = create_topic(cluster, name, *numbers, params.pairs("settings"))
     require_success(row, f"topic {name}")
     return {"name": name}
 
 
-def delete_topic(cluster: Cluster, asked: AskedValues) -> Any:
-    """name."""
-    name = asked.text("name")
+def delete_topic(cluster: Cluster, params: AskedValues) -> Any:
+    name = params.text("name")
     for row in delete_topics(cluster, [name]):
         require_success(row, f"topic {name}")
     return {"name": name}
 
 
-def change_setting(cluster: Cluster, asked: AskedValues) -> Any:
-    """topic, setting; value: the default again if it is missing. The broker only checks it without execute=1."""
-    topic, setting = asked.text("topic"), asked.text("setting")
-    value = asked.text("value") if asked.has("value") else None
-    change_configs(cluster, TOPIC, topic, {setting: value}, dry_run=not asked.number("execute", 0, 0, 1))
+def change_setting(cluster: Cluster, params: AskedValues) -> Any:
+    """Set `setting` of `topic` to `value`, or delete it if `value` is absent. Without `execute=1`, only validate."""
+    topic, setting = params.text("topic"), params.text("setting")
+    value = params.text("value") if params.has("value") else None
+    change_configs(cluster, TOPIC, topic, {setting: value}, dry_run=not params.number("execute", 0, 0, 1))
     return {"topic": topic}
 
 
-def reset_group(cluster: Cluster, asked: AskedValues) -> Any:
-    """name; to: as `pykbroker group reset --to` takes it; topic: all if it is missing. It does so only with execute=1."""
-    name, topic = asked.text("name"), asked.text("topic", "")
-    steps = planned(cluster, name, target_from(asked.text("to"), "to"), [topic] if topic else [])
-    if asked.number("execute", 0, 0, 1):
+def reset_group(cluster: Cluster, params: AskedValues) -> Any:
+    """Plan a reset of group `name` for `topic` (default: all), and apply it if `execute=1`.
+
+    `to` has the syntax of `pykbroker group reset --to`.
+    """
+    name, topic = params.text("name"), params.text("topic", "")
+    steps = planned(cluster, name, target_from(params.text("to"), "to"), [topic] if topic else [])
+    if params.number("execute", 0, 0, 1):
         set_offsets(cluster, name, {step.place: step.new for step in steps})
     return [
         {"topic": step.place[0], "partition": step.place[1], "committed": step.now, "new": step.new}
@@ -60,26 +62,29 @@ def reset_group(cluster: Cluster, asked: AskedValues) -> Any:
     ]
 
 
-NOTHING = Record(0, 0, None, None, [])
+EMPTY_RECORD = Record(0, 0, None, None, [])
 
 
-def write_record(cluster: Cluster, asked: AskedValues) -> Any:
-    """topic; partition: as the key says if it is missing; key, value, headers; like: topic, partition and offset of a
-    record that has what is missing of these. Key and value may be JSON for a schema. It gets the time of now."""
-    topic, like = asked.text("topic"), asked.part_if_any("like")
+def write_record(cluster: Cluster, params: AskedValues) -> Any:
+    """Produce a record with `key`, `value`, `headers` and the current time to `topic`.
+
+    The key selects the partition unless `partition` is given. `like` has the topic, partition and offset of an existing
+    record, which supplies the absent parts. The key and the value can be JSON to serialize with a schema.
+    """
+    topic, like = params.text("topic"), params.part_if_any("like")
     if like is None:
-        known = NOTHING
-        asked.require("value")
+        original = EMPTY_RECORD
+        params.require("value")
     else:
-        known = record_at(cluster, like.text("topic"), like.number("partition"), like.number("offset"))
+        original = record_at(cluster, like.text("topic"), like.number("partition"), like.number("offset"))
     record = Record(
         0,
         SystemClock().now_ms(),
-        asked.by_schema("key", f"{topic}-key", known.key),
-        asked.by_schema("value", f"{topic}-value", known.value),
-        asked.headers("headers", known.headers),
+        params.by_schema("key", f"{topic}-key", original.key),
+        params.by_schema("value", f"{topic}-value", original.value),
+        params.headers("headers", original.headers),
     )
     writer = RecordWriter(cluster, topic, patience_ms=PATIENCE_MS)
-    partition = asked.number_if_any("partition")
+    partition = params.number_if_any("partition")
     writer.write_to(partition_of(record.key, writer.partitions) if partition is None else partition, [record])
     return {"written": 1}

@@ -1,4 +1,4 @@
-"""What clients have just asked, as `pykbroker dev` knows it (pykbroker/testing/requests.py)."""
+"""API handlers for the request log of `pykbroker dev` (pykbroker/testing/requests.py)."""
 
 from __future__ import annotations
 
@@ -10,30 +10,32 @@ from pykbroker.client.failure import Missing
 from pykbroker.testing.control import plain
 from pykbroker.testing.requests import Request, Requests
 
-MOST_REQUESTS = 200  # in one answer
-MOST_NAMES = 5
-MOST_OF_BODY = 64 * 1024  # characters
-POLLS = frozenset({"Fetch", "Heartbeat", "ConsumerGroupHeartbeat"})
-"""What consumers ask all the time."""
+MAX_REQUESTS = 200  # per response
+MAX_NAMES = 5
+MAX_BODY_LENGTH = 64 * 1024  # characters
+POLLING_APIS = frozenset({"Fetch", "Heartbeat", "ConsumerGroupHeartbeat"})
+"""The APIs that idle consumers call continuously."""
 
 
-def list_requests(requests: Requests, asked: AskedValues) -> Any:
-    """The newest first. search: a part of the API's name, the client's id, a topic or a group; polls: 1 for POLLS, too."""
-    wanted = asked.text("search", "").lower()
-    omitted = frozenset() if wanted or asked.number("polls", 0, 0, 1) else POLLS
-    found = []
+def list_requests(requests: Requests, params: AskedValues) -> Any:
+    """List requests, newest first. `search` matches the API, client ID, topics and groups; `polls=1` includes
+    POLLING_APIS.
+    """
+    search = params.text("search", "").lower()
+    omitted = frozenset() if search or params.number("polls", 0, 0, 1) else POLLING_APIS
+    rows = []
     for number, request in reversed(requests.numbered()):
         if request.api in omitted:
             continue
         row = request_row(number, request)
         if any(
-            wanted in str(each).lower()
+            search in str(each).lower()
             for each in (row["api"], row["client"], *row["topics"], *row["groups"])
         ):
-            found.append(row)
-            if len(found) == MOST_REQUESTS:
+            rows.append(row)
+            if len(rows) == MAX_REQUESTS:
                 break
-    return {"rows": found, "all": len(requests)}
+    return {"rows": rows, "all": len(requests)}
 
 
 def request_row(number: int, request: Request) -> dict[str, Any]:
@@ -44,18 +46,18 @@ def request_row(number: int, request: Request) -> dict[str, Any]:
         "client": request.client_id,
         "peer": request.peer,
         "at_ms": request.at_ms,
-        "topics": request.topics[:MOST_NAMES],
-        "groups": request.groups[:MOST_NAMES],
+        "topics": request.topics[:MAX_NAMES],
+        "groups": request.groups[:MAX_NAMES],
         "faults": request.faults,
         "errors": request.errors,
     }
 
 
-def show_request(requests: Requests, asked: AskedValues) -> Any:
-    """number: as the list has it."""
-    number = asked.number("number")
+def show_request(requests: Requests, params: AskedValues) -> Any:
+    """Return the request with the given `number`, including its body."""
+    number = params.number("number")
     request = next((request for each, request in requests.numbered() if each == number), None)
     if request is None:
-        raise Missing("this request is forgotten: only the latest are kept")
+        raise Missing("this request is no longer in the request log, which keeps only the latest")
     body = json.dumps(request.body, default=plain, indent=2)
-    return request_row(number, request) | {"body": body[:MOST_OF_BODY], "size": len(body)}
+    return request_row(number, request) | {"body": body[:MAX_BODY_LENGTH], "size": len(body)}

@@ -1,4 +1,4 @@
-"""Connections to the cluster that is shown: a request of a browser has some to itself, and leaves them to the next."""
+"""A pool of cluster clients. Each HTTP request has exclusive use of one."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from pykbroker.testing.requests import ONLOOKER
 
 T = TypeVar("T")
 
-MOST_IDLE = 8
+MAX_IDLE_CLIENTS = 8
 HABITS = Habits(ONLOOKER, largest_answer=32 * 1024 * 1024)
 
 
 class Clusters:
-    """A context manager. bootstrap_server, command_config: as `Cluster.reach` has them. lags: what was noted of groups."""
+    """Lends clients for one cluster, and holds its lag history. Leaving the `with` block closes the idle clients."""
 
     def __init__(
         self,
@@ -33,31 +33,31 @@ class Clusters:
         self._command_config = command_config
         self._idle: list[Cluster] = []
 
-    def look(self, work: Callable[[Cluster], T]) -> T:
-        """What `work` finds out. It begins anew if the broker has closed a connection that rested."""
+    def look(self, operation: Callable[[Cluster], T]) -> T:
+        """Run a read-only operation. If the broker has closed an idle client's connection, retry with a new client."""
         try:
-            rested = self._idle.pop()
+            idle = self._idle.pop()
         except IndexError:
-            return self.change(work)
+            return self.change(operation)
         try:
-            return self._done(rested, work)
+            return self._run(idle, operation)
         except Failed as error:
             if error.exit_code != ExitCode.UNAVAILABLE:
                 raise
-            return self.change(work)
+            return self.change(operation)
 
-    def change(self, work: Callable[[Cluster], T]) -> T:
-        """Calls `work` once, with new connections."""
-        return self._done(Cluster.reach(self.bootstrap_server, self._command_config, HABITS), work)
+    def change(self, operation: Callable[[Cluster], T]) -> T:
+        """Run an operation with a new client, and never retry it."""
+        return self._run(Cluster.reach(self.bootstrap_server, self._command_config, HABITS), operation)
 
-    def _done(self, cluster: Cluster, work: Callable[[Cluster], T]) -> T:
-        is_sound = False
+    def _run(self, cluster: Cluster, operation: Callable[[Cluster], T]) -> T:
+        is_reusable = False
         try:
-            found = work(cluster)
-            is_sound = len(self._idle) < MOST_IDLE
-            return found
+            result = operation(cluster)
+            is_reusable = len(self._idle) < MAX_IDLE_CLIENTS
+            return result
         finally:
-            if is_sound:
+            if is_reusable:
                 self._idle.append(cluster)
             else:
                 cluster.close()

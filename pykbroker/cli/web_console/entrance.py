@@ -1,4 +1,4 @@
-"""Where browsers come in. Until the first one does, nothing of the console is imported but this."""
+"""The console's listening port. The rest of the console is imported only when the first browser connects."""
 
 from __future__ import annotations
 
@@ -17,37 +17,40 @@ TOKEN_BYTES = 18
 
 
 class Entrance:
-    """Open from its making on until `close`. find_answers: called for each request.
+    """Listens from construction until `close`.
 
-    port: 0 picks one. has_secrets: it shows what only some may see. token: what a browser has to have then, or where others
-    than this machine reach it.
+    Args:
+        get_api: Called for each API request.
+        port: 0 picks a free port.
+        requires_token: Require the access token even on a loopback address, because the console holds credentials. On
+            any other address, the token is always required.
     """
 
     def __init__(
         self, find_answers: Callable[[], Answers], port: int, host: str = LOOPBACK, has_secrets: bool = False
     ) -> None:
-        self.find_answers = find_answers
+        self._get_api = find_answers
         self.is_local = host in LOOPBACK_NAMES
-        is_guarded = has_secrets or not self.is_local
-        self.token = SystemClock().random_bytes(TOKEN_BYTES).hex() if is_guarded else None
+        has_token = has_secrets or not self.is_local
+        self.token = SystemClock().random_bytes(TOKEN_BYTES).hex() if has_token else None
         try:
-            self.port = OpenPort(host, port, self._answer, "pykbroker console")
+            self.port = OpenPort(host, port, self._serve, "pykbroker console")
         except OSError as error:
             from pykbroker.server.net.binding import why_not
 
             raise StartError(
-                f"the console on port {port}: {why_not(error, port)}", ExitCode.UNAVAILABLE
+                f"cannot open the console on port {port}: {why_not(error, port)}", ExitCode.UNAVAILABLE
             ) from error
 
     @property
     def url(self) -> str:
-        """With the token, which a browser sends to nobody: it stands behind the #."""
+        """The console's link. The token is in the URL fragment, which browsers do not send."""
         return self.port.url if self.token is None else f"{self.port.url}/#token={self.token}"
 
-    def _answer(self, port: OpenPort) -> None:
+    def _serve(self, port: OpenPort) -> None:
         from pykbroker.cli.web_console.site import Site
 
-        Site(self, port).answer_all()
+        Site(port, self._get_api, self.is_local, self.token).answer_all()
 
     def close(self) -> None:
         self.port.close()

@@ -1,7 +1,7 @@
-"""Records of a topic in the order of their times, the newest or the oldest first, as far as somebody looks.
+"""A scan that merges the partitions of a topic by timestamp, newest or oldest first, and reads only as far as needed.
 
-What is left of a partition is a span of offsets that shrinks from the side where one looks. It is read in pieces, which grow
-while they are quickly read, and shrink down to one record where something is too large or damaged.
+Each partition has a range of unread offsets, which shrinks in the direction of the scan. It is read in chunks. The
+chunk size grows after each successful read, and shrinks down to one record to isolate an oversized or corrupt one.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from pykbroker.cli.web_console.record_pieces import Pieces, ReadPiece
 from pykbroker.machine.clock import Clock
 from wire.records.record import Record
 
-FIRST_PIECE = 64
-LARGEST_PIECE = 4096  # offsets
-MOST_BYTES = 64 * 1024 * 1024
-MOST_MS = 4000
+INITIAL_CHUNK_OFFSETS = 64
+MAX_CHUNK_OFFSETS = 4096
+MAX_SCAN_BYTES = 64 * 1024 * 1024
+SCAN_TIMEOUT_MS = 4000
 
 
 class Row(NamedTuple):
-    """One record, or one that cannot be read."""
+    """A record in the result, or the placeholder for an unreadable one."""
 
     timestamp: int
     partition: int
@@ -31,116 +31,124 @@ class Row(NamedTuple):
 
 
 Describe = Callable[[int, Record], Mapping[str, Any] | None]
-"""describe(partition, record): what is told of it; None: it is not looked for."""
+"""Takes a partition number and a record, and returns the record's JSON form, or None if it does not match the search."""
 
 
 @dataclass(eq=False)
 class PartitionCourse:
-    """One partition. first, end: the span that is left. held: rows that were read, in order. seen_ms: time of the last."""
+    """The scan of one partition.
+
+    Attributes:
+        first, end: The range of unread offsets.
+        buffered: Matching rows that the merge has not taken yet, in scan order.
+        seen_ms: The timestamp of the last scanned record.
+    """
 
     number: int
     first: int
     end: int
     newest_first: bool
-    held: deque[Row] = field(default_factory=deque)
+    buffered: deque[Row] = field(default_factory=deque)
     seen_ms: int | None = None
     scanned: int = 0
-    size: int = FIRST_PIECE
+    size: int = INITIAL_CHUNK_OFFSETS
 
     @property
-    def is_empty(self) -> bool:
-        """It has more, but not at hand."""
-        return not self.held and self.first < self.end
+    def needs_read(self) -> bool:
+        """Whether the buffer is empty although unread offsets remain."""
+        return not self.buffered and self.first < self.end
 
-    def span(self) -> tuple[int, int]:
-        """What to read next."""
+    def next_range(self) -> tuple[int, int]:
+        """Return the offset range to read next."""
         if self.newest_first:
             return max(self.first, self.end - self.size), self.end
         return self.first, min(self.end, self.first + self.size)
 
-    def take(self, piece: ReadPiece, describe: Describe, most: int) -> None:
-        """most: how many rows anybody wants; it goes on behind the last of them."""
-        is_of_use = piece.position >= piece.end if self.newest_first else piece.position > piece.start
-        if is_of_use:
-            self.size = min(self.size * 4, LARGEST_PIECE)
-            self._hold(piece, describe, most)
-        elif self.size > 1 and not piece.is_lost:
+    def add_chunk(self, chunk: ReadPiece, describe: Describe, limit: int) -> None:
+        """Process a chunk. Buffer at most `limit` rows, and continue after the last of them next time."""
+        is_usable = chunk.position >= chunk.end if self.newest_first else chunk.position > chunk.start
+        if is_usable:
+            self.size = min(self.size * 4, MAX_CHUNK_OFFSETS)
+            self._buffer(chunk, describe, limit)
+        elif self.size > 1 and not chunk.is_lost:
             self.size = max(self.size // 8, 1)
         else:
-            self._tell_trouble(piece)
+            self._add_error_row(chunk)
 
-    def _hold(self, piece: ReadPiece, describe: Describe, most: int) -> None:
-        records = [record for record in piece.records if self.first <= record.offset < self.end]
+    def _buffer(self, chunk: ReadPiece, describe: Describe, limit: int) -> None:
+        records = [record for record in chunk.records if self.first <= record.offset < self.end]
         if self.newest_first:
-            self.end = min([piece.start, *(record.offset for record in records[:1])])
+            self.end = min([chunk.start, *(record.offset for record in records[:1])])
             records.reverse()
         else:
-            self.first = piece.position
+            self.first = chunk.position
         for record in records:
             self.scanned += 1
             self.seen_ms = record.timestamp
             document = describe(self.number, record)
             if document is not None:
-                self.held.append(Row(record.timestamp, self.number, record.offset, document))
-                if len(self.held) == most:
-                    self._go_on_at(record.offset)
+                self.buffered.append(Row(record.timestamp, self.number, record.offset, document))
+                if len(self.buffered) == limit:
+                    self._advance_past(record.offset)
                     break
 
-    def _tell_trouble(self, piece: ReadPiece) -> None:
-        """It comes before all others, since nobody knows its time."""
+    def _add_error_row(self, chunk: ReadPiece) -> None:
+        """Skip one unreadable record. Its timestamp is unknown, so its placeholder sorts first."""
         offset = self.end - 1 if self.newest_first else self.first
-        document = {"partition": self.number, "offset": offset, "trouble": piece.trouble}
-        self.held.append(Row(2**63 if self.newest_first else -1, self.number, offset, document))
-        self._go_on_at(offset)
-        if piece.is_lost:
+        document = {"partition": self.number, "offset": offset, "trouble": chunk.trouble}
+        self.buffered.append(Row(2**63 if self.newest_first else -1, self.number, offset, document))
+        self._advance_past(offset)
+        if chunk.is_lost:
             self.first = self.end
 
-    def _go_on_at(self, offset: int) -> None:
-        """Behind this record."""
+    def _advance_past(self, offset: int) -> None:
+        """Continue with the record that follows `offset` in scan order."""
         if self.newest_first:
             self.end = offset
         else:
             self.first = offset + 1
 
     def left(self) -> int:
-        """Where the next look begins: for the newest first the end of what is left, or else its first offset."""
+        """Return where the next page starts: an exclusive end offset for newest first, and otherwise a start offset."""
         if self.newest_first:
-            return self.held[0].offset + 1 if self.held else self.end
-        return self.held[0].offset if self.held else self.first
+            return self.buffered[0].offset + 1 if self.buffered else self.end
+        return self.buffered[0].offset if self.buffered else self.first
 
 
 @dataclass
 class Course:
-    """parts: the partitions that are looked through. It stops when much was read, also where nothing was found."""
+    """Merges partition scans. It stops at MAX_SCAN_BYTES or SCAN_TIMEOUT_MS, even if nothing has matched."""
 
     parts: Sequence[PartitionCourse]
     reader: Pieces
     newest_first: bool
     clock: Clock
 
-    def rows(self, describe: Describe, most: int) -> list[Row]:
-        deadline_ms = self.clock.monotonic_ms() + MOST_MS
-        found: list[Row] = []
-        while len(found) < most:
-            if empty := [part for part in self.parts if part.is_empty]:
-                if self.reader.size > MOST_BYTES or self.clock.monotonic_ms() > deadline_ms:
+    def rows(self, describe: Describe, limit: int) -> list[Row]:
+        deadline_ms = self.clock.monotonic_ms() + SCAN_TIMEOUT_MS
+        rows: list[Row] = []
+        while len(rows) < limit:
+            if drained := [part for part in self.parts if part.needs_read]:
+                if self.reader.size > MAX_SCAN_BYTES or self.clock.monotonic_ms() > deadline_ms:
                     break
-                pieces = self.reader.read({part.number: part.span() for part in empty}, not self.newest_first)
-                for part in empty:
-                    part.take(pieces[part.number], describe, most)
+                chunks = self.reader.read(
+                    {part.number: part.next_range() for part in drained}, not self.newest_first
+                )
+                for part in drained:
+                    part.add_chunk(chunks[part.number], describe, limit)
                 continue
-            held = [part for part in self.parts if part.held]
-            if not held:
+            buffered = [part for part in self.parts if part.buffered]
+            if not buffered:
                 break
-            first = (max if self.newest_first else min)(held, key=lambda part: part.held[0][:3])
-            found.append(first.held.popleft())
-        return found
+            first = (max if self.newest_first else min)(buffered, key=lambda part: part.buffered[0][:3])
+            rows.append(first.buffered.popleft())
+        return rows
 
     @property
     def has_more(self) -> bool:
-        return any(part.held or part.is_empty for part in self.parts)
+        return any(part.buffered or part.needs_read for part in self.parts)
 
     def searched_to_ms(self) -> int | None:
-        """Everything on this side of the time was looked at. None: nothing, or everything."""
-        times = [part.seen_ms for part in self.parts if part.is_empty and part.seen_ms is not None]
+        """Return the timestamp up to which the search is complete, or None if it has covered nothing or everything."""
+        times = [part.seen_ms for part in self.parts if part.needs_read and part.seen_ms is not None]
         return (max if self.newest_first else min)(times, default=None)

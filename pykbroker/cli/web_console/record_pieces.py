@@ -1,4 +1,4 @@
-"""Reads pieces of partitions, and says what cannot be read: one bad record does not hide the others."""
+"""A reader for offset ranges of partitions. It reports errors per range, so that one bad record hides no others."""
 
 from __future__ import annotations
 
@@ -14,16 +14,19 @@ from wire.messages.fetch import PartitionData
 from wire.records.record import Record
 from wire.records.visible import next_fetch_offset, visible_records
 
-WAIT_MS = 500
-MOST_OF_ONE = 8 * 1024 * 1024  # bytes of a piece
+FETCH_WAIT_MS = 500
+MAX_CHUNK_BYTES = 8 * 1024 * 1024
 
 
 @dataclass
 class ReadPiece:
-    """Records of a partition from `start` on. position: up to where they are read. end: where the piece ends.
+    """The records of one partition from offset `start` up to `end`.
 
-    Records before `start` are those of the same batch. trouble: why it was not read to its end. is_lost: nothing of this
-    partition can be read now.
+    Attributes:
+        position: The offset that reading has reached.
+        records: These can begin before `start`, with the start of its batch.
+        error: The reason why reading stopped before `end`.
+        is_unavailable: Whether the error affects the whole partition.
     """
 
     start: int
@@ -35,77 +38,78 @@ class ReadPiece:
     is_lost: bool = False
 
     @property
-    def is_open(self) -> bool:
+    def is_incomplete(self) -> bool:
         return self.trouble is None and self.position < self.end
 
 
 @dataclass
 class Pieces:
-    """leaders: of the partitions of a topic. size: bytes that were read."""
+    """Reads chunks of one topic from its partition leaders."""
 
     cluster: Cluster
     topic: str
     leaders: Mapping[int, int]
     size: int = 0
 
-    def read(self, spans: Mapping[int, tuple[int, int]], is_beginning_enough: bool) -> dict[int, ReadPiece]:
-        """spans: partition -> first offset, and the one behind the last. is_beginning_enough: whatever comes first is.
+    def read(self, ranges: Mapping[int, tuple[int, int]], allow_partial: bool) -> dict[int, ReadPiece]:
+        """Read a range (start, exclusive end) from each partition. With `allow_partial`, any prefix of a range
+        suffices.
 
-        Raises: Failed, if a broker does not answer, or refuses the whole topic.
+        Raise `Failed` if a broker is unreachable or denies access to the topic.
         """
-        pieces = {number: ReadPiece(start, end, start) for number, (start, end) in spans.items()}
-        wanted = list(pieces)
-        while wanted:
-            before = {number: pieces[number].position for number in wanted}
-            self._read_on(pieces, wanted)
-            still = [number for number in wanted if pieces[number].position == before[number]]
-            open_ones = still if is_beginning_enough else wanted
-            wanted = [number for number in open_ones if pieces[number].is_open]
-            if len(still) == len(before):
-                for number in wanted:
-                    pieces[number].trouble, pieces[number].is_lost = "its leader sends nothing", True
+        chunks = {number: ReadPiece(start, end, start) for number, (start, end) in ranges.items()}
+        pending = list(chunks)
+        while pending:
+            before = {number: chunks[number].position for number in pending}
+            self._fetch_more(chunks, pending)
+            stalled = [number for number in pending if chunks[number].position == before[number]]
+            candidates = stalled if allow_partial else pending
+            pending = [number for number in candidates if chunks[number].is_incomplete]
+            if len(stalled) == len(before):
+                for number in pending:
+                    chunks[number].trouble, chunks[number].is_lost = "the leader returned no records", True
                 break
-        return pieces
+        return chunks
 
-    def _read_on(self, pieces: Mapping[int, ReadPiece], numbers: Sequence[int]) -> None:
+    def _fetch_more(self, chunks: Mapping[int, ReadPiece], numbers: Sequence[int]) -> None:
         by_leader: dict[int, dict[int, int]] = defaultdict(dict)
         for number in numbers:
-            by_leader[self.leaders[number]][number] = pieces[number].position
+            by_leader[self.leaders[number]][number] = chunks[number].position
         for leader, positions in by_leader.items():
-            for row in self._fetch(leader, positions, pieces):
+            for row in self._fetch(leader, positions, chunks):
                 if row.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                     raise refusal(row.error_code, None, f"records of {self.topic}")
-                take(pieces[row.partition_index], row)
+                add_response(chunks[row.partition_index], row)
                 self.size += len(row.records or b"")
 
     def _fetch(
-        self, leader: int, positions: Mapping[int, int], pieces: Mapping[int, ReadPiece]
+        self, leader: int, positions: Mapping[int, int], chunks: Mapping[int, ReadPiece]
     ) -> Sequence[PartitionData]:
-        """An answer that is too long is not read: then each partition is asked alone."""
+        """Fetch from one leader. If the response exceeds the size limit, fetch each partition separately."""
         try:
-            return fetch(self.cluster, self.topic, leader, positions, WAIT_MS)
+            return fetch(self.cluster, self.topic, leader, positions, FETCH_WAIT_MS)
         except Failed as error:
             if not isinstance(error.__cause__, FrameError):
                 raise
         if len(positions) > 1:
-            alone = [self._fetch(leader, {number: at}, pieces) for number, at in positions.items()]
-            return [row for rows in alone for row in rows]
+            separate = [self._fetch(leader, {number: at}, chunks) for number, at in positions.items()]
+            return [row for rows in separate for row in rows]
         for number in positions:
-            pieces[number].trouble = "too large to be shown here"
+            chunks[number].trouble = "too large to be shown here"
         return ()
 
 
-def take(piece: ReadPiece, row: PartitionData) -> None:
-    """Adds what a leader has sent."""
+def add_response(chunk: ReadPiece, row: PartitionData) -> None:
+    """Add one partition of a fetch response to its chunk."""
     if row.error_code:
-        piece.trouble, piece.is_lost = error_of(row.error_code).meaning, True
+        chunk.trouble, chunk.is_lost = error_of(row.error_code).meaning, True
         return
     data = bytes(row.records or b"")
-    piece.size += len(data)
+    chunk.size += len(data)
     try:
-        piece.records += [record for record in visible_records(data) if record.offset < piece.end]
-        piece.position = max(piece.position, next_fetch_offset(data))
+        chunk.records += [record for record in visible_records(data) if record.offset < chunk.end]
+        chunk.position = max(chunk.position, next_fetch_offset(data))
     except WireError as error:
-        piece.trouble = f"damaged: {error}"
-    if piece.size > MOST_OF_ONE and piece.position < piece.end:
-        piece.trouble = "too much at once"
+        chunk.trouble = f"corrupt: {error}"
+    if chunk.size > MAX_CHUNK_BYTES and chunk.position < chunk.end:
+        chunk.trouble = f"the range exceeds {MAX_CHUNK_BYTES} bytes"

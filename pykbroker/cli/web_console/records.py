@@ -1,4 +1,4 @@
-"""Records as the page lists them, decoded and searched, and one of them whole."""
+"""API handlers that list, search and show records."""
 
 from __future__ import annotations
 
@@ -23,193 +23,195 @@ if TYPE_CHECKING:
     from pykbroker.registry.values.source import SchemaSource
     from wire.messages.metadata import MetadataResponseTopic
 
-MOST_ROWS = 200
-USUAL_ROWS = 50
-MOST_PARTITIONS = 100  # looked through at once
-MOST_OF_KEY, MOST_OF_VALUE, MOST_OF_HEADERS = 100, 300, 5  # in a list
-IN_SIGHT = 60  # bytes of a value that stand on a narrow screen
-BEFORE_FOUND = 20  # bytes that are shown before what was looked for
-MOST_SHOWN = 256 * 1024  # bytes of one value
-MOST_HEADERS, MOST_OF_HEADER = 100, 2000
+MAX_ROWS = 200
+DEFAULT_ROWS = 50
+MOST_PARTITIONS = 100  # per scan
+PREVIEW_KEY_BYTES, PREVIEW_VALUE_BYTES, PREVIEW_HEADERS = 100, 300, 5  # Limits of a row in the list.
+VISIBLE_BYTES = 60  # A narrow screen shows about this much of a value.
+CONTEXT_BYTES = 20  # The context that is shown before a search match.
+MOST_SHOWN = 256 * 1024  # The limit for the key or the value of an opened record.
+MAX_HEADERS, MAX_HEADER_BYTES = 100, 2000
 
-MOST_READERS = 4
-WAIT_S = 10.0
-readers = threading.BoundedSemaphore(MOST_READERS)
-"""Records can be large: not more browsers read at once than there is memory for."""
+MAX_CONCURRENT_READS = 4
+READ_SLOT_TIMEOUT_S = 10.0
+read_slots = threading.BoundedSemaphore(MAX_CONCURRENT_READS)
+"""Limits concurrent reads, and with them the memory that large records take."""
 
 
 @contextmanager
-def room_to_read() -> Iterator[None]:
-    if not readers.acquire(timeout=WAIT_S):
-        raise HttpRefusal(503, "others are reading large records; try again in a moment")
+def read_slot() -> Iterator[None]:
+    if not read_slots.acquire(timeout=READ_SLOT_TIMEOUT_S):
+        raise HttpRefusal(503, "too many reads of records are in progress; try again in a moment")
     try:
         yield
     finally:
-        readers.release()
+        read_slots.release()
 
 
-def list_records(cluster: Cluster, asked: AskedValues) -> Any:
-    """topic; partition: all if it is missing; order: newest or oldest first; offset or time_ms: where to begin;
-    search: text; cursor: as the last answer had it; limit."""
-    (topic,) = topics_named(cluster, [asked.text("topic")])
-    newest_first = asked.one_of("order", "newest", "oldest") == "newest"
-    parts, omitted = parts_of(cluster, topic, asked, newest_first)
+def list_records(cluster: Cluster, params: AskedValues) -> Any:
+    """List up to `limit` records of `topic` that contain `search`, in the `order` "newest" or "oldest".
+
+    `partition` selects one partition. The list starts at `offset`, at `time_ms`, or at the `cursor` of the previous
+    response.
+    """
+    (topic,) = topics_named(cluster, [params.text("topic")])
+    newest_first = params.one_of("order", "newest", "oldest") == "newest"
+    scans, omitted = select_partitions(cluster, topic, params, newest_first)
     leaders = {each.partition_index: each.leader_id for each in topic.partitions}
-    course = Course(parts, Pieces(cluster, topic.name or "", leaders), newest_first, SystemClock())
-    with room_to_read():
-        limit = asked.number("limit", USUAL_ROWS, 1, MOST_ROWS)
-        rows = course.rows(described_if_found(asked.text("search", ""), asked.schemas), limit)
+    scan = Course(scans, Pieces(cluster, topic.name or "", leaders), newest_first, SystemClock())
+    with read_slot():
+        limit = params.number("limit", DEFAULT_ROWS, 1, MAX_ROWS)
+        rows = scan.rows(record_matcher(params.text("search", ""), params.schemas), limit)
     return {
         "rows": [row.document for row in rows],
-        "cursor": ",".join(f"{part.number}:{part.left()}" for part in parts) if course.has_more else None,
-        "searched": sum(part.scanned for part in parts),
-        "searched_to_ms": course.searched_to_ms(),
+        "cursor": ",".join(f"{part.number}:{part.left()}" for part in scans) if scan.has_more else None,
+        "searched": sum(part.scanned for part in scans),
+        "searched_to_ms": scan.searched_to_ms(),
         "omitted_partitions": omitted,
     }
 
 
-def parts_of(
-    cluster: Cluster, topic: MetadataResponseTopic, asked: AskedValues, newest_first: bool
+def select_partitions(
+    cluster: Cluster, topic: MetadataResponseTopic, params: AskedValues, newest_first: bool
 ) -> tuple[list[PartitionCourse], int]:
-    """The partitions that are looked through, and how many others have records, too.
+    """Return the partitions to scan, and the number of non-empty ones beyond MAX_PARTITIONS.
 
-    If there are too many, it takes those that were written to last.
+    A scan for the newest records prefers the partitions that were written most recently.
     """
-    target = wanted_beginning(asked, newest_first)
-    only = asked.number_if_any("partition")
-    found = {number: span for (_, number), span in spans(cluster, [topic], target, None).items()}
+    target = start_target(params, newest_first)
+    only = params.number_if_any("partition")
+    ranges = {number: span for (_, number), span in spans(cluster, [topic], target, None).items()}
     if only is not None:
-        if only not in found:
-            raise Missing(f"partition {only} of {topic.name} is not there, or has no leader")
-        found = {only: found[only]}
-    places = positions(asked.text("cursor", ""))
-    parts = []
-    for number, span in sorted(found.items()):
+        if only not in ranges:
+            raise Missing(f"partition {only} of {topic.name} does not exist or has no leader")
+        ranges = {only: ranges[only]}
+    cursor = parse_cursor(params.text("cursor", ""))
+    scans = []
+    for number, span in sorted(ranges.items()):
         at = span.target
-        if places:
-            at = min(max(places.get(number, span.first if newest_first else span.end), span.first), span.end)
+        if cursor:
+            at = min(max(cursor.get(number, span.first if newest_first else span.end), span.first), span.end)
         first, end = (span.first, at) if newest_first else (at, span.end)
-        if first < end or number in places:
-            parts.append(PartitionCourse(number, first, end, newest_first))
-    omitted = len(parts[MOST_PARTITIONS:])
-    if omitted and newest_first and not places:
+        if first < end or number in cursor:
+            scans.append(PartitionCourse(number, first, end, newest_first))
+    omitted = len(scans[MOST_PARTITIONS:])
+    if omitted and newest_first and not cursor:
         newest = answers_at(cluster, [topic], NEWEST)
-        parts.sort(key=lambda part: -newest[topic.name or "", part.number].timestamp)
-    return parts[:MOST_PARTITIONS], omitted
+        scans.sort(key=lambda part: -newest[topic.name or "", part.number].timestamp)
+    return scans[:MOST_PARTITIONS], omitted
 
 
-def wanted_beginning(asked: AskedValues, newest_first: bool) -> Target:
-    offset, time = asked.number_if_any("offset"), asked.number_if_any("time_ms")
+def start_target(params: AskedValues, newest_first: bool) -> Target:
+    offset, time = params.number_if_any("offset"), params.number_if_any("time_ms")
     if offset is not None:
-        return Target(offset=offset + 1 if newest_first else offset)  # that record is the first
+        # The list includes the record at `offset`.
+        return Target(offset=offset + 1 if newest_first else offset)
     if time is not None:
         return Target(time=time)
     return Target(time=LATEST if newest_first else EARLIEST)
 
 
-def positions(cursor: str) -> Mapping[int, int]:
-    """Partition -> offset."""
-    found = {}
+def parse_cursor(cursor: str) -> Mapping[int, int]:
+    """Parse a cursor into an offset per partition."""
+    offsets = {}
     for each in cursor.split(",") if cursor else ():
         number, _, offset = each.partition(":")
         if not (each.isascii() and number.isdigit() and offset.isdigit() and len(each) < 40):
-            raise HttpRefusal(400, "cursor is what the last answer had")
-        found[int(number)] = int(offset)
-    return found
+            raise HttpRefusal(400, "cursor must come from a previous response")
+        offsets[int(number)] = int(offset)
+    return offsets
 
 
-def described_if_found(
+def record_matcher(
     text: str, schemas: SchemaSource | None = None
 ) -> Callable[[int, Record], Mapping[str, Any] | None]:
-    """For records with this text in key, value or headers, whatever the case of its letters; "": for all."""
-    wanted = text.encode("utf-8", "replace").lower()
+    """Return a function that formats a record if its key, value or headers contain `text`, ignoring ASCII case."""
+    needle = text.encode("utf-8", "replace").lower()
 
     def describe(partition: int, record: Record) -> Mapping[str, Any] | None:
-        if not wanted:
+        if not needle:
             return record_row(partition, record, 0, schemas)
-        found = (record.value or b"").lower().find(wanted)
-        if found < 0 and not has(record, wanted):
+        match_at = (record.value or b"").lower().find(needle)
+        if match_at < 0 and not key_or_headers_contain(record, needle):
             return None
-        start = found - BEFORE_FOUND if found + len(wanted) > IN_SIGHT else 0
+        start = match_at - CONTEXT_BYTES if match_at + len(needle) > VISIBLE_BYTES else 0
         return record_row(partition, record, start, schemas)
 
     return describe
 
 
-def has(record: Record, wanted: bytes) -> bool:
-    """In its key or headers."""
-    return wanted in (record.key or b"").lower() or any(
-        wanted in name.encode("utf-8", "surrogateescape").lower() or wanted in (value or b"").lower()
+def key_or_headers_contain(record: Record, needle: bytes) -> bool:
+    return needle in (record.key or b"").lower() or any(
+        needle in name.encode("utf-8", "surrogateescape").lower() or needle in (value or b"").lower()
         for name, value in record.headers
     )
 
 
-def shown_part(
+def part_to_json(
     record: Record,
     part: str,
-    most: int,
+    max_bytes: int,
     schemas: SchemaSource | None,
     start: int = 0,
     indent: int | None = None,
 ) -> dict[str, Any] | None:
-    """Key or value. Beside the bytes stands what they are by their schema, or why that cannot be told. indent: of JSON."""
+    """Encode the "key" or the "value". With a registry, add its decoded JSON, or the reason why decoding failed."""
     data = record.key if part == "key" else record.value
-    shown = shown_octets(data, most, start)
-    if shown is None or schemas is None:
-        return shown
+    encoded = shown_octets(data, max_bytes, start)
+    if encoded is None or schemas is None:
+        return encoded
     from pykbroker.registry.values.exact_json import to_json
     from pykbroker.registry.values.serde import deserialize
 
-    found = deserialize(schemas, part, data, record.headers)
-    if found.error:
-        return shown | {"reason": f"schema {found.schema_id}: {found.error}"}
-    if found.schema_id is None:
-        return shown
-    text = to_json(found.value, ensure_ascii=False, indent=indent).encode("utf-8", "replace")
-    return shown | {"decoded": shown_octets(text, most)}
+    decoded = deserialize(schemas, part, data, record.headers)
+    if decoded.error:
+        return encoded | {"reason": f"schema {decoded.schema_id}: {decoded.error}"}
+    if decoded.schema_id is None:
+        return encoded
+    text = to_json(decoded.value, ensure_ascii=False, indent=indent).encode("utf-8", "replace")
+    return encoded | {"decoded": shown_octets(text, max_bytes)}
 
 
 def record_row(
     partition: int, record: Record, start: int = 0, schemas: SchemaSource | None = None
 ) -> dict[str, Any]:
-    """The beginning of a record; start: where that of its value is."""
+    """Return the preview of a record. The preview of its value begins at byte `start`."""
     return {
         "partition": partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        "key": shown_part(record, "key", MOST_OF_KEY, schemas),
-        "value": shown_part(record, "value", MOST_OF_VALUE, schemas, max(start, 0)),
-        "headers": headers(record, MOST_OF_HEADERS, MOST_OF_KEY),
+        "key": part_to_json(record, "key", PREVIEW_KEY_BYTES, schemas),
+        "value": part_to_json(record, "value", PREVIEW_VALUE_BYTES, schemas, max(start, 0)),
+        "headers": headers_to_json(record, PREVIEW_HEADERS, PREVIEW_KEY_BYTES),
         "header_count": len(record.headers),
     }
 
 
-def headers(record: Record, most: int, most_bytes: int) -> list[Any]:
-    return [[name[:most_bytes], shown_octets(value, most_bytes)] for name, value in record.headers[:most]]
+def headers_to_json(record: Record, max_count: int, max_bytes: int) -> list[Any]:
+    return [[name[:max_bytes], shown_octets(value, max_bytes)] for name, value in record.headers[:max_count]]
 
 
-def show_record(cluster: Cluster, asked: AskedValues) -> Any:
-    """topic, partition, offset."""
-    number = asked.number("partition")
-    found = record_at(cluster, asked.text("topic"), number, asked.number("offset"))
-    return record_row(number, found) | {
-        "key": shown_part(found, "key", MOST_SHOWN, asked.schemas, indent=2),
-        "value": shown_part(found, "value", MOST_SHOWN, asked.schemas, indent=2),
-        "headers": headers(found, MOST_HEADERS, MOST_OF_HEADER),
-        "has_all_headers": len(found.headers) <= MOST_HEADERS
-        and all(max(len(name), len(value or b"")) <= MOST_OF_HEADER for name, value in found.headers),
+def show_record(cluster: Cluster, params: AskedValues) -> Any:
+    """Return the record at `topic`, `partition` and `offset`."""
+    number = params.number("partition")
+    record = record_at(cluster, params.text("topic"), number, params.number("offset"))
+    return record_row(number, record) | {
+        "key": part_to_json(record, "key", MOST_SHOWN, params.schemas, indent=2),
+        "value": part_to_json(record, "value", MOST_SHOWN, params.schemas, indent=2),
+        "headers": headers_to_json(record, MAX_HEADERS, MAX_HEADER_BYTES),
+        "has_all_headers": len(record.headers) <= MAX_HEADERS
+        and all(max(len(name), len(value or b"")) <= MAX_HEADER_BYTES for name, value in record.headers),
     }
 
 
 def record_at(cluster: Cluster, name: str, number: int, offset: int) -> Record:
-    """One record of a topic, whole."""
     (topic,) = topics_named(cluster, [name])
     leaders = {each.partition_index: each.leader_id for each in topic.partitions}
     if leaders.get(number, -1) < 0:
-        raise Missing(f"partition {number} of {name} is not there, or has no leader")
-    with room_to_read():
-        piece = Pieces(cluster, name, leaders).read({number: (offset, offset + 1)}, True)[number]
-    found = next((record for record in piece.records if record.offset == offset), None)
+        raise Missing(f"partition {number} of {name} does not exist or has no leader")
+    with read_slot():
+        chunk = Pieces(cluster, name, leaders).read({number: (offset, offset + 1)}, True)[number]
+    found = next((record for record in chunk.records if record.offset == offset), None)
     if found is None:
-        raise Missing(f"offset {offset} of {name}-{number}: {piece.trouble or 'this record is gone'}")
+        raise Missing(f"offset {offset} of {name}-{number}: {chunk.trouble or 'the record no longer exists'}")
     return found

@@ -1,4 +1,4 @@
-"""Keys, values and headers as the page has them: text where they are text, or else hex digits, and not more than fits."""
+"""The JSON encoding of keys, values and headers: {"text": ...} for readable UTF-8, and {"hex": ...} for other bytes."""
 
 from __future__ import annotations
 
@@ -8,49 +8,51 @@ from typing import Any
 
 from pykbroker.machine.web_server import HttpRefusal
 
-CONTROL = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+CONTROL_CHARACTER = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
-def shown_octets(data: bytes | None, most: int, start: int = 0) -> dict[str, Any] | None:
-    """size: of the whole; beside it stand `most` bytes at most. start: about where they begin. None: it is null."""
+def shown_octets(data: bytes | None, max_bytes: int, start: int = 0) -> dict[str, Any] | None:
+    """Encode up to `max_bytes` of `data`, from the character at position `start`. "size" is the full length."""
     if data is None:
         return None
-    while start and data[start] & 0xC0 == 0x80:  # in the middle of a character
+    while start and data[start] & 0xC0 == 0x80:  # This is a UTF-8 continuation byte.
         start -= 1
-    part = data[start : start + most]
-    text = readable_text(part, len(data) <= start + most)
-    told: dict[str, Any] = {"size": len(data)} | ({"hex": part.hex()} if text is None else {"text": text})
-    return told | {"start": start} if start else told
+    part = data[start : start + max_bytes]
+    text = readable_text(part, len(data) <= start + max_bytes)
+    encoded: dict[str, Any] = {"size": len(data)} | ({"hex": part.hex()} if text is None else {"text": text})
+    return encoded | {"start": start} if start else encoded
 
 
-def readable_text(data: bytes, is_whole: bool) -> str | None:
-    """None: it is not UTF-8, or not for reading. A character that is cut off at the end is left out."""
+def readable_text(data: bytes, is_complete: bool) -> str | None:
+    """Return printable UTF-8 as text, or else None. Unless `is_complete`, drop a partial character at the end."""
     try:
-        text = codecs.getincrementaldecoder("utf-8")().decode(data, final=is_whole)
+        text = codecs.getincrementaldecoder("utf-8")().decode(data, final=is_complete)
     except UnicodeDecodeError:
         return None
-    return None if CONTROL.search(text) else text
+    return None if CONTROL_CHARACTER.search(text) else text
 
 
-def octets(given: Any, what: str) -> bytes | None:
-    """The bytes of text, {"text": ...} or {"hex": ...}. what: in the error."""
-    if given is None:
+def octets(value: Any, name: str) -> bytes | None:
+    """Decode a string, {"text": ...} or {"hex": ...}. `name` identifies the value in an error."""
+    if value is None:
         return None
-    told = given if isinstance(given, dict) else {"text": given}
-    text, digits = told.get("text"), told.get("hex")
+    encoded = value if isinstance(value, dict) else {"text": value}
+    text, digits = encoded.get("text"), encoded.get("hex")
     if isinstance(text, str):
-        return utf8(text, what)
+        return utf8(text, name)
     if not isinstance(digits, str):
-        raise HttpRefusal(400, f"{what} is text, or hex digits")
+        raise HttpRefusal(400, f"{name} must be text or hex")
     try:
         return bytes.fromhex(digits)
     except ValueError:
-        raise HttpRefusal(400, f"{what}: hex digits are pairs of 0-9 and a-f, such as 00 ff") from None
+        raise HttpRefusal(
+            400, f"{name}: hex must be pairs of the digits 0-9 and a-f, such as 00 ff"
+        ) from None
 
 
-def utf8(text: str, what: str, errors: str = "strict") -> bytes:
-    """Raises: HttpRefusal, for half a pair of surrogates, which JSON can hold."""
+def utf8(text: str, name: str, errors: str = "strict") -> bytes:
+    """Encode text. Raise HTTP 400 for an unpaired surrogate, which a JSON string can contain."""
     try:
         return text.encode("utf-8", errors)
     except UnicodeEncodeError:
-        raise HttpRefusal(400, f"{what} ends or begins in the middle of a character") from None
+        raise HttpRefusal(400, f"{name} is not valid Unicode: it has an unpaired surrogate") from None

@@ -1,32 +1,37 @@
-"""The console's own small web server: the files of the page, and JSON for all that is asked.
+"""The console's HTTP server, which serves the page's files and the JSON API.
 
-On the loopback it answers to the names of the loopback alone, so that no page of another site reaches it by DNS rebinding;
-a request with the Origin of another page is refused, and so is a body that is not declared as JSON, which any page could
-send. Where others could come in, because it listens on another address or logs in to the broker, it takes only who has the
-token that stands in its link. The page may load nothing from elsewhere, and run no script but its own.
+Its defences against other web pages and other users:
+
+- On a loopback address, it accepts only loopback host names, which prevents DNS rebinding.
+- It rejects a foreign Origin, and a body that is not declared as JSON, which any page could send (CSRF).
+- If it listens on another address or holds broker credentials, the API requires the token from the console's link.
+- The Content Security Policy lets the page load files and run scripts from this server only.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from hmac import compare_digest
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, unquote
 
-from pykbroker.cli.web_console.entrance import Entrance
 from pykbroker.errors import StartError
 from pykbroker.machine.open_port import LOOPBACK_NAMES, OpenPort
 from pykbroker.machine.web_server import HttpRefusal, WebHandler, WebServer
 from pykbroker.program_log import get_logger
 
+if TYPE_CHECKING:
+    from pykbroker.cli.web_console.answers import Answers
+
 logger = get_logger(__name__)
 
 PAGE = Path(__file__).with_name("page")
-TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
-FURTHER = re.compile(r"/brokers/([^/]+)(/.*)")
-"""The page of a further broker, and what it asks for."""
-HEADERS = {
+CONTENT_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+BROKER_PATH = re.compile(r"/brokers/([^/]+)(/.*)")
+"""The prefix for the page and the API of an additional broker of `pykbroker dev`."""
+SECURITY_HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'",
@@ -40,19 +45,24 @@ HEADERS = {
 
 
 class Site(WebServer):
-    def __init__(self, entrance: Entrance, port: OpenPort) -> None:
-        self.entrance = entrance
-        super().__init__(port, Visit)
+    def __init__(
+        self, port: OpenPort, get_api: Callable[[], Answers], is_local: bool, token: str | None
+    ) -> None:
+        self.url = port.url
+        self.get_api = get_api
+        self.is_local = is_local
+        self.token = token
+        super().__init__(port, ConsoleHandler)
 
 
-class Visit(WebHandler):
+class ConsoleHandler(WebHandler):
     server: Site
 
     def do_GET(self) -> None:
-        self.close_connection = True  # a browser would keep six of them
+        self.close_connection = True  # A browser would keep six idle connections open.
         path = self.path.partition("?")[0]
         try:
-            status, result = 200, self._found(path)
+            status, result = 200, self._route(path)
         except HttpRefusal as error:
             kind = "locked" if error.status == 401 else "wrong"
             status, result = error.status, {"error": str(error), "kind": kind}
@@ -62,51 +72,51 @@ class Visit(WebHandler):
             status, kind = status_of(error)
             result = {"error": str(error), "kind": kind}
         except Exception as error:
-            logger.exception("the console failed at %s %.200s", self.command, path)
-            status, result = 500, {"error": f"a bug of the console: {error!r:.500}", "kind": "bug"}
+            logger.exception("Unexpected error in the console while handling %s %.200s", self.command, path)
+            status, result = 500, {"error": f"internal error in the console: {error!r:.500}", "kind": "bug"}
         if isinstance(result, Path):
-            self.send_data(status, f"{TYPES[result.suffix]}; charset=utf-8", result.read_bytes())
+            self.send_data(status, f"{CONTENT_TYPES[result.suffix]}; charset=utf-8", result.read_bytes())
         else:
             self.send_json(status, result)
 
     do_POST = do_GET
 
-    def _found(self, path: str) -> Any:
-        """A file of the page, or what is sent as JSON."""
-        self._check_sender()
-        further = FURTHER.fullmatch(path)
-        broker, path = (unquote(further[1]), further[2]) if further else (None, path)
+    def _route(self, path: str) -> Any:
+        """Return the path of a file to send, or a value to send as JSON."""
+        self._check_host_and_origin()
+        match = BROKER_PATH.fullmatch(path)
+        broker, path = (unquote(match[1]), match[2]) if match else (None, path)
         return (
-            self._answer(broker, path.removeprefix("/api/")) if path.startswith("/api/") else self._file(path)
+            self._call_api(broker, path.removeprefix("/api/"))
+            if path.startswith("/api/")
+            else self._file(path)
         )
 
-    def _check_sender(self) -> None:
+    def _check_host_and_origin(self) -> None:
         host = self.headers.get("Host", "")
-        if self.server.entrance.is_local and host.partition(":")[0] not in LOOPBACK_NAMES:
-            raise HttpRefusal(
-                403, f"the console is at {self.server.entrance.port.url}, and has no other name"
-            )
+        if self.server.is_local and host.partition(":")[0] not in LOOPBACK_NAMES:
+            raise HttpRefusal(403, f"unexpected Host header; open the console at {self.server.url}")
         origin = self.headers.get("Origin")
         if origin is not None and origin.partition("://")[2] != host:
-            raise HttpRefusal(403, "only the console's own page may ask this")
+            raise HttpRefusal(403, "cross-origin requests are not allowed")
 
-    def _answer(self, broker: str | None, name: str) -> Any:
-        """broker: a further one."""
+    def _call_api(self, broker: str | None, name: str) -> Any:
+        """Handle an API request. `broker` names an additional broker."""
         if self.headers.get("Sec-Fetch-Site", "same-origin") not in ("same-origin", "none"):
-            raise HttpRefusal(403, "only the console's own page may ask this")
-        token = self.server.entrance.token
+            raise HttpRefusal(403, "cross-origin requests are not allowed")
+        token = self.server.token
         if token is not None:
-            given = self.headers.get("Authorization", "").encode("latin-1", "replace")
-            if not compare_digest(given, f"Bearer {token}".encode()):
+            authorization = self.headers.get("Authorization", "").encode("latin-1", "replace")
+            if not compare_digest(authorization, f"Bearer {token}".encode()):
                 raise HttpRefusal(
-                    401, "open the console by the whole link that it has printed: its end lets you in"
+                    401, "open the full link that the console printed; it ends with the access token"
                 )
         body = self.json_body()
         values = body if self.command == "POST" else dict(parse_qsl(self.path.partition("?")[2], True))
-        answers = self.server.entrance.find_answers()
+        api = self.server.get_api()
         if broker is not None:
-            return answers.about(broker, self.command, name, values)
-        return answers.to(self.command, name, values)
+            return api.about(broker, self.command, name, values)
+        return api.to(self.command, name, values)
 
     def _file(self, path: str) -> Path:
         name = path.removeprefix("/") or "index.html"
@@ -115,6 +125,6 @@ class Visit(WebHandler):
         return PAGE / name
 
     def end_headers(self) -> None:
-        for name, value in HEADERS.items():
+        for name, value in SECURITY_HEADERS.items():
             self.send_header(name, value)
         super().end_headers()

@@ -1,4 +1,4 @@
-"""Topics as the page lists them, and one of them with its partitions and settings."""
+"""API handlers for topics, their partitions and their settings."""
 
 from __future__ import annotations
 
@@ -27,27 +27,27 @@ from wire.messages.describe_log_dirs import (
 )
 from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
-MARKUP = re.compile("<[^>]*>")  # Apache Kafka's documentation has some
-MOST_TOPICS = 100  # in one answer
-MOST_PARTITIONS = 200
+MARKUP = re.compile("<[^>]*>")  # Apache Kafka's descriptions of settings contain HTML.
+MAX_TOPICS = 100  # per response
+MAX_PARTITIONS = 200
 
 
-def list_topics(cluster: Cluster, asked: AskedValues) -> Any:
-    """search: a part of the name; internal: 1 for Kafka's own, too; from: how many to leave out."""
-    wanted, with_internal = asked.text("search", "").lower(), asked.number("internal", 0, 0, 1)
-    found = all_topics(cluster)
-    fitting = [
+def list_topics(cluster: Cluster, params: AskedValues) -> Any:
+    """List the topics whose name contains `search`, starting at index `from`. `internal=1` includes internal topics."""
+    search, with_internal = params.text("search", "").lower(), params.number("internal", 0, 0, 1)
+    topics = all_topics(cluster)
+    matching = [
         topic
-        for topic in found
-        if (with_internal or not topic.is_internal) and wanted in (topic.name or "").lower()
+        for topic in topics
+        if (with_internal or not topic.is_internal) and search in (topic.name or "").lower()
     ]
-    start = asked.number("from", 0)
-    listed = fitting[start : start + MOST_TOPICS]
+    start = params.number("from", 0)
+    listed = matching[start : start + MAX_TOPICS]
     first, end = bounds(cluster, listed, leaves_out=True)
-    size = sizes(cluster, listed)
+    size = partition_sizes(cluster, listed)
     return {
-        "all": sum(1 for topic in found if with_internal or not topic.is_internal),
-        "fitting": len(fitting),
+        "all": sum(1 for topic in topics if with_internal or not topic.is_internal),
+        "fitting": len(matching),
         "from": start,
         "rows": [
             {
@@ -57,14 +57,14 @@ def list_topics(cluster: Cluster, asked: AskedValues) -> Any:
                 "replicas": max((len(each.replica_nodes) for each in topic.partitions), default=0),
             }
             | health(topic.partitions)
-            | total(topic, first, end, size)
+            | topic_totals(topic, first, end, size)
             for topic in listed
         ],
     }
 
 
 def health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
-    """How many partitions have no leader, and how many a replica that is not in sync."""
+    """Count the offline ("leaderless") and the under-replicated ("behind") partitions."""
     rows = list(partitions)
     return {
         "leaderless": sum(each.leader_id < 0 for each in rows),
@@ -75,48 +75,53 @@ def health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
 def log_dirs(
     cluster: Cluster, node: int, topics: Sequence[DescribableLogDirTopic]
 ) -> Sequence[DescribeLogDirsResult]:
-    """Of one broker, with these partitions. Nothing if it does not tell, or not us."""
+    """Return a broker's log directories with the given partitions, or nothing if the API is unsupported or denied."""
     if not cluster.serves(DescribeLogDirsRequest):
         return ()
-    answer = cluster.ask(DescribeLogDirsRequest(topics=topics), node)
-    return [row for row in answer.results if not row.error_code]
+    response = cluster.ask(DescribeLogDirsRequest(topics=topics), node)
+    return [row for row in response.results if not row.error_code]
 
 
-def sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[Place, int]:
-    """How many bytes partitions take on the disks of their leaders, as far as these tell it."""
-    of_leader: dict[int, list[Place]] = defaultdict(list)
-    for place, each in partitions_in(topics).items():
+def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[Place, int]:
+    """Return the size in bytes of each partition on its leader, if the leader reports it."""
+    by_leader: dict[int, list[Place]] = defaultdict(list)
+    for partition, each in partitions_in(topics).items():
         if each.leader_id >= 0:
-            of_leader[each.leader_id].append(place)
-    found: dict[Place, int] = {}
-    for leader, places in of_leader.items():
-        wanted = [
-            DescribableLogDirTopic(topic=name, partitions=own) for name, own in of_topics(places).items()
+            by_leader[each.leader_id].append(partition)
+    sizes: dict[Place, int] = {}
+    for leader, partitions in by_leader.items():
+        requested = [
+            DescribableLogDirTopic(topic=name, partitions=numbers)
+            for name, numbers in of_topics(partitions).items()
         ]
-        for row in (topic for log_dir in log_dirs(cluster, leader, wanted) for topic in log_dir.topics):
-            own = (each for each in row.partitions if not each.is_future_key)
-            found |= {(row.name, each.partition_index): each.partition_size for each in own}
-    return found
+        for row in (topic for log_dir in log_dirs(cluster, leader, requested) for topic in log_dir.topics):
+            current = (each for each in row.partitions if not each.is_future_key)
+            sizes |= {(row.name, each.partition_index): each.partition_size for each in current}
+    return sizes
 
 
-def total(
+def topic_totals(
     topic: MetadataResponseTopic, first: dict[Place, int], end: dict[Place, int], size: dict[Place, int]
 ) -> dict[str, int | None]:
-    """Of all partitions that are known; None if none is. Offsets are counted, of which compaction leaves some empty."""
-    places = partitions_in([topic])
-    counts = [end[place] - first[place] for place in places if place in first and place in end]
-    bytes_each = [size[place] for place in places if place in size]
+    """Sum the records and bytes of the known partitions. The record count includes offsets that compaction has removed."""
+    partitions = partitions_in([topic])
+    counts = [
+        end[partition] - first[partition]
+        for partition in partitions
+        if partition in first and partition in end
+    ]
+    bytes_each = [size[partition] for partition in partitions if partition in size]
     return {"records": sum(counts) if counts else None, "bytes": sum(bytes_each) if bytes_each else None}
 
 
-def show_topic(cluster: Cluster, asked: AskedValues) -> Any:
-    """name; from: the first partition."""
-    name = asked.text("name")
+def show_topic(cluster: Cluster, params: AskedValues) -> Any:
+    """Describe topic `name`, with its partitions starting at index `from`."""
+    name = params.text("name")
     (topic,) = topics_named(cluster, [name])
     first, end = bounds(cluster, [topic], leaves_out=True)
-    size = sizes(cluster, [topic])
+    size = partition_sizes(cluster, [topic])
     partitions = [*partitions_in([topic]).items()]
-    start = asked.number("from", 0)
+    start = params.number("from", 0)
     return {
         "name": name,
         "id": id_of(topic),
@@ -124,15 +129,16 @@ def show_topic(cluster: Cluster, asked: AskedValues) -> Any:
         "partition_count": len(partitions),
         "from": start,
         "partitions": [
-            replicas_of(each) | {"first": first.get(place), "end": end.get(place), "bytes": size.get(place)}
-            for place, each in partitions[start : start + MOST_PARTITIONS]
+            replicas_of(each)
+            | {"first": first.get(partition), "end": end.get(partition), "bytes": size.get(partition)}
+            for partition, each in partitions[start : start + MAX_PARTITIONS]
         ],
-    } | (health(topic.partitions) | total(topic, first, end, size))
+    } | (health(topic.partitions) | topic_totals(topic, first, end, size))
 
 
-def show_settings(cluster: Cluster, asked: AskedValues) -> Any:
-    """name: of a topic."""
-    name = asked.text("name")
+def show_settings(cluster: Cluster, params: AskedValues) -> Any:
+    """List the settings of topic `name`, with its overrides first."""
+    name = params.text("name")
     topics_named(cluster, [name])
     rows = sorted(configs_of(cluster, TOPIC, name, with_doc=True), key=lambda row: (not row.is_own, row.name))
     return [

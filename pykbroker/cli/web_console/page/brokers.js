@@ -1,48 +1,48 @@
-// The brokers, and topics whose replicas are not all in sync.
+// The Brokers view, which also lists the topics with offline or under-replicated partitions.
 
-import { ask } from "./asking.js";
+import { apiGet } from "./api.js";
+import { cell, nameCell, table } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, count, counted } from "./format.js";
-import { cell, nameCell, table } from "./parts.js";
-import { to } from "./places.js";
+import { routeUrl } from "./router.js";
 
 export const brokers = {
   title: () => "Brokers",
-  everyMs: 5000,
-  load: (_place, signal) => ask("brokers", {}, signal),
-  draw: (found) => [
+  refreshMs: 5000,
+  load: (_route, signal) => apiGet("brokers", {}, signal),
+  draw: (data) => [
     h(
       "div",
       { class: "bar" },
-      h("h1", null, "Brokers ", h("small", null, count(found.brokers.filter((row) => row.address).length))),
+      h("h1", null, "Brokers ", h("small", null, count(data.brokers.filter((row) => row.address).length))),
     ),
     table(
       COLUMNS,
-      found.brokers.map((row) => brokerRow(row, found.controller)),
+      data.brokers.map((row) => brokerRow(row, data.controller)),
     ),
     h("h2", null, "Replication"),
-    found.troubled_count === 0
+    data.troubled_count === 0
       ? h("p", { class: "good" }, "All replicas of all partitions are in sync.")
       : table(
-          [["Topic"], ["Without leader", "number"], ["Not in sync", "number"]],
-          found.troubled.map(troubledRow),
+          [["Topic"], ["Offline", "number"], ["Under-replicated", "number"]],
+          data.troubled.map(unhealthyRow),
         ),
-    found.troubled_count > found.troubled.length &&
+    data.troubled_count > data.troubled.length &&
       h(
         "p",
         { class: "quiet" },
-        `The first ${count(found.troubled.length)} of ${counted(found.troubled_count, "topic")}.`,
+        `Showing the first ${count(data.troubled.length)} of ${counted(data.troubled_count, "topic")}.`,
       ),
   ],
 };
 
 const COLUMNS = [
-  ["Id", "number"],
+  ["ID", "number"],
   ["Address"],
   ["Rack", "wide"],
-  ["Leads", "number"],
+  ["Leaders", "number"],
   ["Replicas", "number wide"],
-  ["Not in sync", "number"],
+  ["Out of sync", "number"],
   ["Disk", "wide"],
 ];
 
@@ -53,14 +53,14 @@ const brokerRow = (row, controller) =>
     cell("number", row.id),
     cell(
       "name",
-      row.address ?? h("span", { class: "bad" }, "not there"),
+      row.address ?? h("span", { class: "bad" }, "offline"),
       row.id === controller && h("small", null, " controller"),
       h("div", { class: "narrow" }, disks(row)),
     ),
     cell("wide", row.rack ?? "–"),
     cell("number", count(row.leads)),
     cell("number wide", count(row.replicas)),
-    cell("number", marked(row.behind, "warn")),
+    cell("number", highlighted(row.behind, "warn")),
     cell("wide", disks(row)),
   );
 
@@ -69,13 +69,13 @@ const disks = (row) =>
     h("div", null, path, free !== null && h("small", null, ` ${bytes(free)} of ${bytes(total)} free`)),
   );
 
-const troubledRow = (row) =>
+const unhealthyRow = (row) =>
   h(
     "tr",
     { "data-key": row.topic },
-    nameCell(row.topic, to(["topics", row.topic, "partitions"])),
-    cell("number", marked(row.leaderless, "bad")),
-    cell("number", marked(row.behind, "warn")),
+    nameCell(row.topic, routeUrl(["topics", row.topic, "partitions"])),
+    cell("number", highlighted(row.leaderless, "bad")),
+    cell("number", highlighted(row.behind, "warn")),
   );
 
-const marked = (number, kind) => (number ? h("span", { class: kind }, count(number)) : "0");
+const highlighted = (number, kind) => (number ? h("span", { class: kind }, count(number)) : "0");

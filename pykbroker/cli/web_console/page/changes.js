@@ -1,20 +1,20 @@
-// What can be changed where the console was started with --write.
+// The dialogs for the changes that --write allows.
 
-import { ask, change } from "./asking.js";
-import { askFirst } from "./dialog.js";
+import { apiGet, apiPost } from "./api.js";
+import { cell, formatMessage, table } from "./components.js";
+import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
-import { bytes, count, counted, inWords } from "./format.js";
-import { cell, table, words } from "./parts.js";
-import { to } from "./places.js";
-import { draft, given, headersField, octetsField } from "./record_form.js";
-import { bestForm, drawn } from "./record_text.js";
-import { refresh, tell } from "./screen.js";
+import { bytes, count, counted, humanize } from "./format.js";
+import { bytesField, createDraft, encodeDraft, headersField } from "./record_form.js";
+import { bestFormat, renderBytes } from "./record_text.js";
+import { routeUrl } from "./router.js";
+import { refresh, showNotice } from "./shell.js";
 
-const whole = (text) => (/^\d+$/.test(text) ? Number(text) : text || undefined);
+const parseInteger = (text) => (/^\d+$/.test(text) ? Number(text) : text || undefined);
 const strong = (text) => h("strong", { class: "name" }, text);
 
 export function createTopic() {
-  askFirst({
+  openDialog({
     title: "New topic",
     fields: [
       { name: "name", label: "Name", required: true },
@@ -22,10 +22,15 @@ export function createTopic() {
         name: "partitions",
         label: "Partitions",
         kind: "number",
-        placeholder: "as the broker’s settings say",
+        placeholder: "broker default",
       },
-      { name: "replicas", label: "Replicas", kind: "number", placeholder: "as the broker’s settings say" },
-      { name: "settings", label: "Settings", kind: "area", hint: "One a line, such as retention.ms=3600000" },
+      { name: "replicas", label: "Replicas", kind: "number", placeholder: "broker default" },
+      {
+        name: "settings",
+        label: "Settings",
+        kind: "area",
+        hint: "One per line, such as retention.ms=3600000",
+      },
     ],
     summary: ({ name, partitions, replicas, settings }) => [
       h(
@@ -33,33 +38,33 @@ export function createTopic() {
         null,
         "Topic ",
         strong(name),
-        " will be made",
+        " will be created",
         partitions && ` with ${counted(Number(partitions), "partition")}`,
         replicas && `, ${counted(Number(replicas), "replica")} each`,
         ".",
       ),
-      pairs(settings).length > 0 &&
+      parseSettings(settings).length > 0 &&
         table(
           [["Setting"], ["Value"]],
-          pairs(settings).map(([key, value]) => h("tr", null, cell(null, key), cell(null, value))),
+          parseSettings(settings).map(([key, value]) => h("tr", null, cell(null, key), cell(null, value))),
         ),
     ],
     action: "Create topic",
     async act({ name, partitions, replicas, settings }) {
-      await change("create-topic", {
+      await apiPost("create-topic", {
         name,
-        partitions: whole(partitions),
-        replicas: whole(replicas),
-        settings: pairs(settings),
+        partitions: parseInteger(partitions),
+        replicas: parseInteger(replicas),
+        settings: parseSettings(settings),
       });
-      tell(`Topic ${name} is made.`);
+      showNotice(`Created topic ${name}.`);
       refresh();
     },
   });
 }
 
-/** Of lines NAME=VALUE. */
-function pairs(text) {
+/** Parse lines of NAME=VALUE. */
+function parseSettings(text) {
   const lines = text.split("\n").map((line) => line.trim());
   return lines.filter(Boolean).map((line) => {
     const at = line.indexOf("=");
@@ -69,84 +74,84 @@ function pairs(text) {
 }
 
 export function deleteTopic(name) {
-  askFirst({
+  openDialog({
     title: "Delete topic",
     async summary() {
-      const { records, bytes: size } = await ask("topic", { name });
+      const { records, bytes: size } = await apiGet("topic", { name });
       return h(
         "p",
         null,
-        "This deletes ",
+        "This permanently deletes ",
         strong(name),
-        ` with ${counted(records, "record")} (${bytes(size)}), for good.`,
+        ` with ${counted(records, "record")} (${bytes(size)}).`,
       );
     },
-    typed: name,
+    confirmText: name,
     action: "Delete topic",
     isDangerous: true,
     async act() {
-      await change("delete-topic", { name });
-      location.hash = to(["topics"]);
-      addEventListener("hashchange", () => tell(`Topic ${name} is deleted.`), { once: true });
+      await apiPost("delete-topic", { name });
+      location.hash = routeUrl(["topics"]);
+      addEventListener("hashchange", () => showNotice(`Deleted topic ${name}.`), { once: true });
     },
   });
 }
 
-/** hasSchemas: the server knows where they are. */
+/** Open the dialog for a new record. `hasSchemas` is true if the console has a schema registry. */
 export function produce(topic, hasSchemas) {
-  const nothing = { size: 0, text: "", decoded: hasSchemas ? { size: 0, text: "" } : undefined };
-  writeRecord("Write a record", topic, {
+  const blank = { size: 0, text: "", decoded: hasSchemas ? { size: 0, text: "" } : undefined };
+  writeRecord("Produce record", topic, {
     partition: "",
     key: null,
-    value: nothing,
+    value: blank,
     headers: [],
     has_all_headers: true,
   });
 }
 
-/** found: a record as the server tells it. */
-export function writeAgain(topic, found) {
-  writeRecord("Write a record again", topic, found, {
+/** Open the dialog for resending a record from the API. */
+export function resendRecord(topic, record) {
+  writeRecord("Resend record", topic, record, {
     topic,
-    partition: found.partition,
-    offset: found.offset,
+    partition: record.partition,
+    offset: record.offset,
   });
 }
 
-/** known: what the fields begin with. like: the record from which everything comes that nobody edits. */
-function writeRecord(title, topic, known, like = undefined) {
-  const key = draft(known.key);
-  const value = draft(known.value);
-  const headers = known.headers.map(([name, value]) => ({ name, value: draft(value) }));
-  const sent = () => ({
-    key: given(key, "Key"),
-    value: given(value, "Value"),
-    headers: headers.map((each, index) => [each.name, given(each.value, `Header ${index + 1}`)]),
+/** `initial` has the fields' initial values. The server copies unedited parts from the record at `like`. */
+function writeRecord(title, topic, initial, like = undefined) {
+  const key = createDraft(initial.key);
+  const value = createDraft(initial.value);
+  const headers = initial.headers.map(([name, value]) => ({ name, value: createDraft(value) }));
+  const encodeAll = () => ({
+    key: encodeDraft(key, "Key"),
+    value: encodeDraft(value, "Value"),
+    headers: headers.map((each, index) => [each.name, encodeDraft(each.value, `Header ${index + 1}`)]),
   });
-  const before = sent();
-  /** Without what is as it was. */
+  const before = encodeAll();
+  /** Return only the parts that the user has changed. */
   const edited = () => {
-    const parts = Object.entries(sent());
+    const parts = Object.entries(encodeAll());
     return Object.fromEntries(
       parts.filter(([name, part]) => !like || JSON.stringify(part) !== JSON.stringify(before[name])),
     );
   };
-  // The number of a partition means nothing in another topic.
+  // The original partition number does not apply to another topic.
   const partitionOf = ({ to, partition }) =>
-    like && to !== topic && partition === String(known.partition) ? "" : partition;
-  askFirst({
+    like && to !== topic && partition === String(initial.partition) ? "" : partition;
+  openDialog({
     title,
     fields: [
-      { draw: () => octetsField("Value", value, 8) },
-      { draw: () => octetsField("Key", key, 1) },
-      { draw: () => headersField(headers, known.has_all_headers ? 0 : known.header_count) },
+      { draw: () => bytesField("Value", value, 8) },
+      { draw: () => bytesField("Key", key, 1) },
+      { draw: () => headersField(headers, initial.has_all_headers ? 0 : initial.header_count) },
       { name: "to", label: "Topic", value: topic, required: true },
       {
         name: "partition",
         label: "Partition",
         kind: "number",
-        value: String(known.partition),
-        placeholder: "as the key says",
+        value: String(initial.partition),
+        placeholder: "chosen by key",
       },
     ],
     summary(values) {
@@ -156,104 +161,125 @@ function writeRecord(title, topic, known, like = undefined) {
         h(
           "p",
           null,
-          "This record will be written to ",
+          "This record will be produced to ",
           strong(values.to),
-          partition ? `, partition ${partition}` : ", where its key belongs",
-          ". It cannot be taken back.",
+          partition ? `, partition ${partition}` : ", to the partition for its key",
+          ". This cannot be undone.",
         ),
-        ["value", "key", "headers"].map((name) => told(name, name in parts ? parts[name] : undefined)),
+        ["value", "key", "headers"].map((name) =>
+          previewSection(name, name in parts ? parts[name] : undefined),
+        ),
       ];
     },
-    action: "Write record",
+    action: "Produce",
     async act(values) {
-      await change("produce", { topic: values.to, partition: whole(partitionOf(values)), like, ...edited() });
-      tell(`1 record is written to ${values.to}.`);
+      await apiPost("produce", {
+        topic: values.to,
+        partition: parseInteger(partitionOf(values)),
+        like,
+        ...edited(),
+      });
+      showNotice(`Produced 1 record to ${values.to}.`);
       refresh();
     },
   });
 }
 
-/** A part of a record that will be written. undefined: it is as it was. */
-function told(name, part) {
+/** Preview the key, the value or the headers. `part` is undefined if it is unchanged. */
+function previewSection(name, part) {
   const title = h("h3", null, `${name[0].toUpperCase()}${name.slice(1)}`);
   const quiet = (text) => h("p", { class: "quiet" }, text);
-  if (part === undefined) return [title, quiet("as it was")];
-  if (name !== "headers") return [title, shownPart(part)];
-  const rows = part.map(([header, value]) => [h("dt", null, header), h("dd", null, shownPart(value))]);
+  if (part === undefined) return [title, quiet("unchanged")];
+  if (name !== "headers") return [title, previewBytes(part)];
+  const rows = part.map(([header, value]) => [h("dt", null, header), h("dd", null, previewBytes(value))]);
   return [title, part.length ? h("dl", { class: "headers" }, rows) : quiet("none")];
 }
 
-function shownPart(part) {
-  if (part?.schema !== undefined) return shownPart({ text: part.schema });
+function previewBytes(part) {
+  if (part?.schema !== undefined) return previewBytes({ text: part.schema });
   if (part === null || part.text === "" || part.hex === "")
     return h("span", { class: "quiet" }, part === null ? "null" : "empty");
-  return h("pre", { tabindex: "0" }, drawn(part, bestForm(part)));
+  return h("pre", { tabindex: "0" }, renderBytes(part, bestFormat(part)));
 }
 
-const LOSSES = {
-  "retention.ms": "What is older than this will be deleted, for good.",
-  "retention.bytes": "The oldest records of a partition that is larger will be deleted, for good.",
+const DATA_LOSS_WARNINGS = {
+  "retention.ms": "Records older than this will be permanently deleted.",
+  "retention.bytes": "The oldest records of larger partitions will be permanently deleted.",
   "cleanup.policy":
-    "With “delete”, records go when they are old; with “compact”, all but the newest of each key go, for good.",
+    "“delete” permanently removes expired records. “compact” permanently removes all but the latest record of each key.",
 };
 
-/** row: as the server tells it. */
-export function changeSetting(topic, { name, value: now, own, otherwise, doc }) {
-  const shown = (value) => [
-    value || h("span", { class: "quiet" }, value === "" ? "empty" : "as the broker has it"),
+/** Open the dialog for one row of the API's settings. */
+export function changeSetting(topic, { name, value: current, own, otherwise, doc }) {
+  const formatValue = (value) => [
+    value || h("span", { class: "quiet" }, value === "" ? "empty" : "broker default"),
     " ",
-    h("small", null, inWords(name, value)),
+    h("small", null, humanize(name, value)),
   ];
-  const next = (values) => (values.isGone ? undefined : values.value);
-  const back = {
-    name: "isGone",
+  const next = (values) => (values.usesDefault ? undefined : values.value);
+  const restoreField = {
+    name: "usesDefault",
     kind: "check",
-    label: h("span", null, "Have the broker’s value again", otherwise !== null && [": ", shown(otherwise)]),
+    label: h(
+      "span",
+      null,
+      "Restore the broker default",
+      otherwise !== null && [": ", formatValue(otherwise)],
+    ),
   };
-  askFirst({
+  openDialog({
     title: `Change ${name}`,
     fields: [
-      { name: "value", label: "Value", value: now ?? "", hint: doc && words(doc) },
-      ...(own ? [back] : []),
+      { name: "value", label: "Value", value: current ?? "", hint: doc && formatMessage(doc) },
+      ...(own ? [restoreField] : []),
     ],
     async summary(values) {
-      await change("change-setting", { topic, setting: name, value: next(values) });
+      await apiPost("change-setting", { topic, setting: name, value: next(values) });
       return [
-        h("p", null, "In ", strong(topic), ", ", strong(name), " will be ", shown(next(values) ?? otherwise)),
-        h("p", { class: "quiet" }, "It is now ", shown(now)),
-        LOSSES[name] && h("p", { class: "warn" }, LOSSES[name]),
+        h(
+          "p",
+          null,
+          "In ",
+          strong(topic),
+          ", ",
+          strong(name),
+          " will be ",
+          formatValue(next(values) ?? otherwise),
+        ),
+        h("p", { class: "quiet" }, "Current value: ", formatValue(current)),
+        DATA_LOSS_WARNINGS[name] && h("p", { class: "warn" }, DATA_LOSS_WARNINGS[name]),
       ];
     },
     action: "Change setting",
-    isDangerous: name in LOSSES,
+    isDangerous: name in DATA_LOSS_WARNINGS,
     async act(values) {
-      await change("change-setting", { topic, setting: name, value: next(values), execute: 1 });
-      tell(`${name} of ${topic} is changed.`);
+      await apiPost("change-setting", { topic, setting: name, value: next(values), execute: 1 });
+      showNotice(`Changed ${name} of ${topic}.`);
       refresh();
     },
   });
 }
 
 export function resetGroup({ name, topics }) {
-  askFirst({
+  openDialog({
     title: "Reset offsets",
     fields: [
       {
         name: "to",
-        label: "Go on at",
+        label: "Reset to",
         value: "earliest",
         required: true,
-        hint: "earliest, latest, an offset, -10 or +10 from where it is, or a time such as 2026-12-20T08:00",
+        hint: "earliest, latest, an offset, a shift such as -10 or +10, or a time such as 2026-12-20T08:00",
       },
       {
         name: "topic",
         label: "Topic",
         kind: "choice",
-        options: [["", "All that it has consumed"], ...topics.map((each) => [each, each])],
+        options: [["", "All consumed topics"], ...topics.map((each) => [each, each])],
       },
     ],
-    async summary({ to: where, topic }) {
-      const steps = await change("reset-group", { name, to: where, topic });
+    async summary({ to: target, topic }) {
+      const steps = await apiPost("reset-group", { name, to: target, topic });
       const row = (step) =>
         h(
           "tr",
@@ -264,7 +290,7 @@ export function resetGroup({ name, topics }) {
           cell("number", count(step.new)),
         );
       return [
-        h("p", null, "Group ", strong(name), " will go on at these offsets:"),
+        h("p", null, "Group ", strong(name), " will resume at these offsets:"),
         table(
           [["Topic"], ["Partition", "number"], ["Committed", "number"], ["New", "number"]],
           steps.slice(0, 500).map(row),
@@ -274,9 +300,9 @@ export function resetGroup({ name, topics }) {
     },
     action: "Reset offsets",
     isDangerous: true,
-    async act({ to: where, topic }) {
-      await change("reset-group", { name, to: where, topic, execute: 1 });
-      tell(`Group ${name} goes on where you said.`);
+    async act({ to: target, topic }) {
+      await apiPost("reset-group", { name, to: target, topic, execute: 1 });
+      showNotice(`Reset the offsets of group ${name}.`);
       refresh();
     },
   });

@@ -1,88 +1,104 @@
-// Asks before something is changed: first what is to be done, then whether to do it.
+// The dialog for changes: a form, followed by a confirmation.
 
+import { formatMessage } from "./components.js";
 import { h } from "./dom.js";
-import { words } from "./parts.js";
 
 /**
- * fields: [{name, label, value, hint, kind: "text" | "number" | "area" | "choice" | "check", options}], or {draw}, which makes an element
- * that keeps its values itself; none: it only asks whether.
- * summary(values): elements that tell what will happen; it may ask the broker. typed: a word that somebody has to repeat.
- * act(values): does it. Whatever these two fail with is shown.
+ * Open the dialog. An error from `summary` or `act` is shown in it.
+ *
+ * fields: The form, as [{name, label, value, hint, kind: "text" | "number" | "area" | "choice" | "check", options}].
+ *   A field {draw} creates an element that keeps its own state. Without fields, only the confirmation is shown.
+ * summary(values): Returns the elements that describe the change. It may call the API.
+ * confirmText: Text that the user must type to confirm.
+ * act(values): Applies the change.
  */
-export function askFirst({ title, fields = [], summary, typed, action, isDangerous, act }) {
+export function openDialog({ title, fields = [], summary, confirmText, action, isDangerous, act }) {
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() });
   const values = Object.fromEntries(fields.map((field) => [field.name, field.value ?? ""]));
   const close = () => dialog.close();
 
-  const show = (content, back, next, forward, kind) => {
-    const trouble = h("p", { class: "bad", role: "alert" });
+  const show = (content, onBack, nextLabel, onNext, kind) => {
+    const errorLine = h("p", { class: "bad", role: "alert" });
     const onsubmit = async (event) => {
       event.preventDefault();
       const buttons = [...event.target.querySelectorAll("button")];
       buttons.forEach((button) => (button.disabled = true));
       try {
-        await forward();
+        await onNext();
       } catch (error) {
-        trouble.replaceChildren(...words(error.message));
+        errorLine.replaceChildren(...formatMessage(error.message));
       }
       buttons.forEach((button) => (button.disabled = false));
     };
     const buttons = [
-      h("button", { type: "button", onclick: back }, back === close ? "Cancel" : "Back"),
-      h("button", { class: kind }, next),
+      h("button", { type: "button", onclick: onBack }, onBack === close ? "Cancel" : "Back"),
+      h("button", { class: kind }, nextLabel),
     ];
     dialog.replaceChildren(
-      h("form", { onsubmit }, h("h2", null, title), content, trouble, h("p", { class: "buttons" }, buttons)),
+      h(
+        "form",
+        { onsubmit },
+        h("h2", null, title),
+        content,
+        errorLine,
+        h("p", { class: "buttons" }, buttons),
+      ),
     );
     dialog.querySelector("input, textarea, .buttons button:last-child")?.focus();
   };
 
-  const askWhat = () =>
+  const showForm = () =>
     show(
       fields.map((field) => (field.draw ? field.draw() : input(field, values))),
       close,
       "Continue",
-      askWhether,
+      showConfirmation,
       "strong",
     );
 
-  const askWhether = async () => {
-    const told = await summary(values);
-    const word = typed && h("input", { required: true, autocomplete: "off", spellcheck: "false" });
-    const repeat =
-      typed && h("label", null, h("span", null, "Type ", h("strong", null, typed), " to go on"), word);
-    const doIt = async () => {
-      if (typed && word.value !== typed) throw new Error(`“${word.value}” is another name`);
+  const showConfirmation = async () => {
+    const description = await summary(values);
+    const confirmInput =
+      confirmText && h("input", { required: true, autocomplete: "off", spellcheck: "false" });
+    const confirmField =
+      confirmText &&
+      h("label", null, h("span", null, "Type ", h("strong", null, confirmText), " to confirm"), confirmInput);
+    const apply = async () => {
+      if (confirmText && confirmInput.value !== confirmText)
+        throw new Error(`“${confirmInput.value}” does not match`);
       await act(values);
       dialog.close();
     };
     show(
-      [told, repeat],
-      fields.length ? askWhat : close,
+      [description, confirmField],
+      fields.length ? showForm : close,
       action,
-      doIt,
+      apply,
       isDangerous ? "danger strong" : "strong",
     );
   };
 
   document.body.append(dialog);
   dialog.showModal();
-  if (fields.length) askWhat();
-  else askWhether().catch((error) => show(h("p", null, words(error.message)), close, "Close", close, ""));
+  if (fields.length) showForm();
+  else
+    showConfirmation().catch((error) =>
+      show(h("p", null, formatMessage(error.message)), close, "Close", close, ""),
+    );
 }
 
 function input({ name, label, hint, kind, options, ...attributes }, values) {
   if (kind === "check") {
-    const keep = (event) => (values[name] = event.target.checked);
+    const store = (event) => (values[name] = event.target.checked);
     return h(
       "label",
       { class: "check" },
-      h("input", { type: "checkbox", checked: values[name] === true, onchange: keep }),
+      h("input", { type: "checkbox", checked: values[name] === true, onchange: store }),
       label,
     );
   }
-  const keep = (event) => (values[name] = event.target.value);
-  const common = { name, oninput: keep, autocomplete: "off", spellcheck: "false" };
+  const store = (event) => (values[name] = event.target.value);
+  const common = { name, oninput: store, autocomplete: "off", spellcheck: "false" };
   let field;
   if (kind === "area") {
     field = h("textarea", { ...common, rows: attributes.rows ?? 3 });

@@ -1,10 +1,10 @@
-// Elements from data. What users have written becomes text nodes and attributes, and never HTML.
+// A minimal DOM builder and differ. User data becomes text nodes and attributes, never HTML.
 
-const DRAWN = ["svg", "path"]; // parts of drawings
+const SVG_TAGS = ["svg", "path"];
 
-/** An element. Names that begin with "on" are handlers; null, undefined and false leave an attribute or a child out. */
+/** Create an element. Attributes named on* are event handlers. null, undefined and false are skipped. */
 export function h(tag, attributes, ...children) {
-  const element = DRAWN.includes(tag)
+  const element = SVG_TAGS.includes(tag)
     ? document.createElementNS("http://www.w3.org/2000/svg", tag)
     : document.createElement(tag);
   element.handlers = {};
@@ -20,36 +20,36 @@ export function h(tag, attributes, ...children) {
   return element;
 }
 
-/** Gives `parent` these children, and changes only what differs: focus, selection and scrolling stay where they are. */
-export function fill(parent, ...children) {
+/** Update `parent` to have these children. Unchanged nodes keep their focus, selection and scrolling. */
+export function render(parent, ...children) {
   const fresh = h("div", null, ...children);
-  match(parent, fresh);
+  patchChildren(parent, fresh);
 }
 
-/** Children with a data-key are found again wherever they stand, the others by their place. */
-function match(parent, fresh) {
-  const wanted = [...fresh.childNodes];
-  const keys = new Set(wanted.map(keyOf));
-  const known = new Map();
+/** Match children by their data-key if they have one, and otherwise by position. */
+function patchChildren(parent, fresh) {
+  const children = [...fresh.childNodes];
+  const keys = new Set(children.map(keyOf));
+  const byKey = new Map();
   for (const node of [...parent.childNodes]) {
     const key = keyOf(node);
     if (key === undefined) continue;
-    if (keys.has(key)) known.set(key, node);
+    if (keys.has(key)) byKey.set(key, node);
     else node.remove();
   }
   let at = parent.firstChild;
-  for (const node of wanted) {
+  for (const node of children) {
     const key = keyOf(node);
-    const there = key === undefined ? at : known.get(key);
-    if (!there || keyOf(there) !== key) {
+    const existing = key === undefined ? at : byKey.get(key);
+    if (!existing || keyOf(existing) !== key) {
       parent.insertBefore(node, at);
       continue;
     }
-    if (there !== at) parent.insertBefore(there, at);
-    at = there.nextSibling;
-    if (there.nodeName !== node.nodeName) there.replaceWith(node);
-    else if (node.nodeType !== Node.TEXT_NODE) become(there, node);
-    else if (there.data !== node.data) there.data = node.data;
+    if (existing !== at) parent.insertBefore(existing, at);
+    at = existing.nextSibling;
+    if (existing.nodeName !== node.nodeName) existing.replaceWith(node);
+    else if (node.nodeType !== Node.TEXT_NODE) patchElement(existing, node);
+    else if (existing.data !== node.data) existing.data = node.data;
   }
   while (at) {
     const next = at.nextSibling;
@@ -60,17 +60,18 @@ function match(parent, fresh) {
 
 const keyOf = (node) => node.dataset?.key;
 
-function become(there, node) {
-  for (const { name } of [...there.attributes]) if (!node.hasAttribute(name)) there.removeAttribute(name);
+function patchElement(existing, node) {
+  for (const { name } of [...existing.attributes])
+    if (!node.hasAttribute(name)) existing.removeAttribute(name);
   for (const { name, value } of node.attributes)
-    if (there.getAttribute(name) !== value) there.setAttribute(name, value);
-  for (const name of Object.keys(there.handlers ?? {})) there[name] = null;
-  Object.assign(there, node.handlers);
-  there.handlers = node.handlers;
+    if (existing.getAttribute(name) !== value) existing.setAttribute(name, value);
+  for (const name of Object.keys(existing.handlers ?? {})) existing[name] = null;
+  Object.assign(existing, node.handlers);
+  existing.handlers = node.handlers;
   const { value, checked } = node;
-  match(there, node);
-  if (there.matches("input, select") && there !== document.activeElement) {
-    if (there.type === "checkbox") there.checked = checked;
-    else there.value = value;
+  patchChildren(existing, node);
+  if (existing.matches("input, select") && existing !== document.activeElement) {
+    if (existing.type === "checkbox") existing.checked = checked;
+    else existing.value = value;
   }
 }

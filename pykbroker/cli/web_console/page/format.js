@@ -1,11 +1,11 @@
-// Numbers, sizes and times as people read them.
+// Formatting of numbers, sizes and times.
 
 const numbers = new Intl.NumberFormat("en");
 const UNITS = ["B", "KB", "MB", "GB", "TB", "PB"];
 
 export const count = (number) => (number === null || number === undefined ? "–" : numbers.format(number));
 
-export const counted = (number, what) => `${count(number)} ${what}${number === 1 ? "" : "s"}`;
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
 export function bytes(number) {
   if (number === null || number === undefined) return "–";
@@ -17,37 +17,37 @@ export function bytes(number) {
   return `${unit && number < 10 ? number.toFixed(1) : Math.round(number)} ${UNITS[unit]}`;
 }
 
-const two = (number) => String(number).padStart(2, "0");
+const pad2 = (number) => String(number).padStart(2, "0");
 
 export function day(date) {
-  return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
+  return `${date.getFullYear()}-${pad2(date.getMonth() + 1)}-${pad2(date.getDate())}`;
 }
 
-/** In the time of this machine; without the day if it is today. */
+/** Format a timestamp in the browser's time zone. Today's date is omitted unless `withDay` is set. */
 export function time(ms, withDay = false) {
   const date = new Date(ms);
   if (ms < 0 || Number.isNaN(date.getTime())) return "–";
-  const clock = `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
+  const clock = `${pad2(date.getHours())}:${pad2(date.getMinutes())}:${pad2(date.getSeconds())}`;
   const exact = `${clock}.${String(date.getMilliseconds()).padStart(3, "0")}`;
   return !withDay && day(date) === day(new Date()) ? exact : `${day(date)} ${exact}`;
 }
 
-const LENGTHS = [
+const DURATIONS = [
   [86400000, "day"],
   [3600000, "hour"],
   [60000, "minute"],
   [1000, "second"],
 ];
-const SMALL = 10000;
-const ENDLESS = 2 ** 53; // no whole number of a page is larger
+const MIN_HUMANIZED = 10000;
+const MAX_HUMANIZED = 2 ** 53; // Larger integers are not exact in JavaScript.
 
-/** What the value of a setting comes to, if it is a length of time or a size that one would have to work out. */
-export function inWords(name, value) {
+/** Return a readable form of a large *.ms or *.bytes setting, such as "2 hours", or else "". */
+export function humanize(name, value) {
   const number = Number(value);
-  if (!/^\d+$/.test(value ?? "") || number < SMALL || number > ENDLESS) return "";
+  if (!/^\d+$/.test(value ?? "") || number < MIN_HUMANIZED || number > MAX_HUMANIZED) return "";
   if (name.endsWith(".bytes")) return bytes(number);
   if (!name.endsWith(".ms")) return "";
-  const [length, unit] = LENGTHS.find(([length]) => number >= length);
+  const [length, unit] = DURATIONS.find(([length]) => number >= length);
   const exact = number / length;
   return counted(Math.round(exact * 10) / 10, unit);
 }

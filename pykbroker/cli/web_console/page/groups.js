@@ -1,33 +1,33 @@
-// Consumer groups: how far they are behind, and who is in them.
+// The views of consumer groups, their members and their lag.
 
-import { ask } from "./asking.js";
+import { apiGet } from "./api.js";
 import { resetGroup } from "./changes.js";
-import { h } from "./dom.js";
-import { count, counted } from "./format.js";
-import { lagOverTime } from "./lag.js";
 import {
   cell,
   empty,
-  fact,
-  facts,
+  formatMessage,
   nameCell,
-  nameHead,
-  pages,
+  nameHeading,
+  pagination,
+  property,
+  propertyList,
   searchField,
   table,
   textCell,
-  words,
-} from "./parts.js";
-import { to } from "./places.js";
+} from "./components.js";
+import { h } from "./dom.js";
+import { count, counted } from "./format.js";
+import { lagChart } from "./lag.js";
+import { routeUrl } from "./router.js";
 import { topicHead } from "./topics.js";
 
-const GROUPS_AT_ONCE = 50;
-const PARTITIONS_AT_ONCE = 200;
+const GROUPS_PER_PAGE = 50;
+const PARTITIONS_PER_PAGE = 200;
 
 export const groups = {
   title: () => "Groups",
-  everyMs: 5000,
-  load: ({ values }, signal) => ask("groups", values, signal),
+  refreshMs: 5000,
+  load: ({ values }, signal) => apiGet("groups", values, signal),
   draw: ({ all, fitting, from, rows }) => [
     h(
       "div",
@@ -41,10 +41,10 @@ export const groups = {
           rows.map(groupRow),
         )
       : empty(
-          all ? "No group has this in its name." : "There are no groups yet.",
-          !all && "A consumer with a group.id makes one.",
+          all ? "No group matches the search." : "There are no groups yet.",
+          !all && "A consumer with a group.id creates one.",
         ),
-    pages(from, rows.length, fitting, GROUPS_AT_ONCE),
+    pagination(from, rows.length, fitting, GROUPS_PER_PAGE),
   ],
 };
 
@@ -62,28 +62,28 @@ const groupRow = (row) =>
 const groupName = (row) =>
   nameCell(
     row.name,
-    to(["groups", row.name]),
-    row.trouble && h("div", { class: "warn" }, words(row.trouble)),
+    routeUrl(["groups", row.name]),
+    row.trouble && h("div", { class: "warn" }, formatMessage(row.trouble)),
   );
 
-/** The groups that read a topic. */
-export const readers = {
+/** The groups that consume a topic. */
+export const topicGroups = {
   title: ({ path }) => `${path[1]}: groups`,
   head: topicHead,
-  everyMs: 5000,
-  load: ({ path }, signal) => ask("readers", { name: path[1] }, signal),
+  refreshMs: 5000,
+  load: ({ path }, signal) => apiGet("readers", { name: path[1] }, signal),
   draw: ({ rows, omitted }) => [
     rows.length
       ? table(
           [["Name"], ["State"], ["Members", "number"], ["Lag in this topic", "number"]],
-          rows.map(readerRow),
+          rows.map(topicGroupRow),
         )
-      : empty("No group reads this topic."),
-    omitted > 0 && h("p", { class: "warn" }, `${counted(omitted, "more group")} not looked at.`),
+      : empty("No group consumes this topic."),
+    omitted > 0 && h("p", { class: "warn" }, `${counted(omitted, "more group")} not checked.`),
   ],
 };
 
-const readerRow = (row) =>
+const topicGroupRow = (row) =>
   h(
     "tr",
     { "data-key": row.name },
@@ -102,50 +102,50 @@ function state(name) {
 
 export const group = {
   title: ({ path }) => path[1],
-  everyMs: 5000,
-  load: ({ path, values }, signal) => ask("group", { from: values.from, name: path[1] }, signal),
-  draw: (found, { values }, cluster) => [
+  refreshMs: 5000,
+  load: ({ path, values }, signal) => apiGet("group", { from: values.from, name: path[1] }, signal),
+  draw: (data, { values }, cluster) => [
     h(
       "div",
       { class: "bar" },
-      nameHead(found.name),
-      h("span", { class: "room" }),
-      cluster.may_write && h("button", { onclick: () => resetGroup(found) }, "Reset offsets"),
+      nameHeading(data.name),
+      h("span", { class: "spacer" }),
+      cluster.may_write && h("button", { onclick: () => resetGroup(data) }, "Reset offsets"),
     ),
-    facts(
-      fact("State", state(found.state)),
-      fact("Lag", lag(found.lag)),
-      found.lag !== found.kafka_lag && fact("Lag in Kafka’s tools", count(found.kafka_lag)),
-      fact("Members", count(found.member_count)),
-      found.assignor && fact("Assignor", found.assignor),
-      fact("Coordinator", `broker ${found.coordinator}`),
+    propertyList(
+      property("State", state(data.state)),
+      property("Lag", lag(data.lag)),
+      data.lag !== data.kafka_lag && property("Lag in Kafka’s tools", count(data.kafka_lag)),
+      property("Members", count(data.member_count)),
+      data.assignor && property("Assignor", data.assignor),
+      property("Coordinator", `broker ${data.coordinator}`),
     ),
     h("h2", null, "Lag over time"),
-    lagOverTime(found.lags, values.minutes),
+    lagChart(data.lags, values.minutes),
     h("h2", null, "Partitions"),
-    found.partitions.length
+    data.partitions.length
       ? table(
           [
             ["Topic"],
             ["Partition", "number"],
             ["Committed", "number wide"],
-            ["End", "number wide"],
+            ["End offset", "number wide"],
             ["Lag", "number"],
             ["Consumer", "wide"],
           ],
-          found.partitions.map(progressRow),
+          data.partitions.map(progressRow),
           { "aria-label": "Partitions" },
         )
-      : h("p", { class: "quiet" }, "It has committed nothing, and consumes nothing."),
-    pages(found.from, found.partitions.length, found.partition_count, PARTITIONS_AT_ONCE),
+      : h("p", { class: "quiet" }, "This group has no committed offsets and no assigned partitions."),
+    pagination(data.from, data.partitions.length, data.partition_count, PARTITIONS_PER_PAGE),
     h("h2", null, "Members"),
-    found.members.length
+    data.members.length
       ? table(
-          [["Client"], ["Address"], ["Partitions", "number"], ["Id", "wide"]],
-          found.members.map(memberRow),
+          [["Client ID"], ["Address"], ["Partitions", "number"], ["Member ID", "wide"]],
+          data.members.map(memberRow),
           { "aria-label": "Members" },
         )
-      : h("p", { class: "quiet" }, "Nobody is in this group now."),
+      : h("p", { class: "quiet" }, "This group has no active members."),
   ],
 };
 
@@ -153,12 +153,12 @@ const progressRow = (row) =>
   h(
     "tr",
     { "data-key": `${row.topic} ${row.partition}` },
-    nameCell(row.topic, to(["topics", row.topic], { partition: row.partition })),
+    nameCell(row.topic, routeUrl(["topics", row.topic], { partition: row.partition })),
     cell("number", row.partition),
     cell("number wide", count(row.committed)),
     cell("number wide", count(row.end)),
     cell("number", lag(row.lag)),
-    textCell("wide", row.consumer ?? h("span", { class: "quiet" }, "nobody")),
+    textCell("wide", row.consumer ?? h("span", { class: "quiet" }, "unassigned")),
   );
 
 const memberRow = (row) =>

@@ -1,41 +1,41 @@
-// Draws how far a group has been behind. The server notes it whenever a page of the console asks, so one page asks always.
+// The lag chart. The server takes a sample whenever a page requests the lag, so every open page polls it.
 
-import { ask } from "./asking.js";
+import { apiGet } from "./api.js";
 import { h } from "./dom.js";
 import { count, time } from "./format.js";
-import { turn } from "./places.js";
+import { setQuery } from "./router.js";
 
-const EVERY_MS = 10000;
-const SHARE = 10; // of the time goes into asking at most
-const WIDTH = 1000; // of the drawing, which is stretched
+const POLL_INTERVAL_MS = 10000;
+const IDLE_FACTOR = 10; // Polling takes at most a tenth of the time.
+const WIDTH = 1000; // The size of the SVG view box, which is stretched to fit.
 const HEIGHT = 100;
-const SPANS = [
+const TIME_RANGES = [
   ["15", "15 minutes"],
   ["60", "1 hour"],
   ["", "all"],
 ];
 
-/** Has the lag of all groups noted, whatever is shown, and also behind other tabs. */
-export async function noteLags() {
-  const begun = performance.now();
+/** Make the server sample the lag of all groups, in every view and also in a background tab. */
+export async function pollLags() {
+  const startMs = performance.now();
   try {
-    await ask("lags");
+    await apiGet("lags");
   } catch {
-    // The server has noted that, too.
+    // The server records the gap itself.
   }
-  setTimeout(noteLags, Math.max(EVERY_MS, (performance.now() - begun) * SHARE));
+  setTimeout(pollLags, Math.max(POLL_INTERVAL_MS, (performance.now() - startMs) * IDLE_FACTOR));
 }
 
-/** seen: [time, lag], where lag is null while nobody knew it. minutes: how far back; "" for all. */
-export function lagOverTime(seen, minutes = "") {
-  const end = seen.at(-1)[0];
+/** Draw samples of [time, lag], where an unknown lag is null. `minutes` limits the range, unless it is "". */
+export function lagChart(samples, minutes = "") {
+  const end = samples.at(-1)[0];
   const since = minutes ? end - Number(minutes) * 60000 : 0;
-  const points = seen.filter(([ms]) => ms >= since);
+  const points = samples.filter(([ms]) => ms >= since);
   const known = points.filter(([, lag]) => lag !== null);
   if (known.length < 2)
-    return h("p", { class: "quiet" }, "The lag will be drawn here while the console is open.");
+    return h("p", { class: "quiet" }, "The lag is charted here while the console is open.");
   const start = points[0][0];
-  const [peakMs, peak] = known.reduce((most, each) => (each[1] > most[1] ? each : most));
+  const [peakMs, peak] = known.reduce((highest, each) => (each[1] > highest[1] ? each : highest));
   const x = (ms) => Math.round(((ms - start) / (end - start || 1)) * WIDTH);
   const y = (lag) => Math.round(HEIGHT - (lag / (peak || 1)) * HEIGHT);
   const lines = [[]];
@@ -46,21 +46,21 @@ export function lagOverTime(seen, minutes = "") {
   const path = lines
     .filter((line) => line.length)
     .map((line) => `M${line.join("L")}${line.length > 1 ? "" : "h1"}`);
-  const text = `Lag from ${time(start)} to ${time(end)}: at most ${count(peak)}, at ${time(peakMs)}, and ${count(known.at(-1)[1])} at last`;
-  const caption = `at most ${count(peak)}`;
-  const say = (svg, what) => (svg.closest("figure").querySelector("span").textContent = what);
-  const tellNearest = ({ currentTarget: svg, clientX }) => {
+  const text = `Lag from ${time(start)} to ${time(end)}: peak ${count(peak)} at ${time(peakMs)}, latest ${count(known.at(-1)[1])}`;
+  const caption = `peak ${count(peak)}`;
+  const setCaption = (svg, value) => (svg.closest("figure").querySelector("span").textContent = value);
+  const showNearest = ({ currentTarget: svg, clientX }) => {
     const { left, width } = svg.getBoundingClientRect();
     const ms = start + ((clientX - left) / width) * (end - start);
     const [at, lag] = known.reduce((near, each) =>
       Math.abs(each[0] - ms) < Math.abs(near[0] - ms) ? each : near,
     );
-    say(svg, `${count(lag)} at ${time(at).slice(0, -4)}`);
+    setCaption(svg, `${count(lag)} at ${time(at).slice(0, -4)}`);
   };
   return h(
     "figure",
     { class: "lag" },
-    h("figcaption", null, h("span", null, caption), seen[0][0] < end - 900000 && spans(minutes)),
+    h("figcaption", null, h("span", null, caption), samples[0][0] < end - 900000 && rangeSelector(minutes)),
     h(
       "svg",
       {
@@ -68,9 +68,9 @@ export function lagOverTime(seen, minutes = "") {
         "aria-label": text,
         viewBox: `0 -2 ${WIDTH} ${HEIGHT + 4}`,
         preserveAspectRatio: "none",
-        onpointerdown: tellNearest,
-        onpointermove: tellNearest,
-        onpointerleave: (event) => say(event.currentTarget, caption),
+        onpointerdown: showNearest,
+        onpointermove: showNearest,
+        onpointerleave: (event) => setCaption(event.currentTarget, caption),
       },
       h("path", { class: "zero", d: `M0 ${HEIGHT}H${WIDTH}` }),
       h("path", { d: path.join("") }),
@@ -84,9 +84,9 @@ export function lagOverTime(seen, minutes = "") {
   );
 }
 
-const spans = (minutes) =>
+const rangeSelector = (minutes) =>
   h(
     "select",
-    { "aria-label": "How far back", onchange: (event) => turn({ minutes: event.target.value }) },
-    SPANS.map(([value, title]) => h("option", { value, selected: value === minutes }, title)),
+    { "aria-label": "Time range", onchange: (event) => setQuery({ minutes: event.target.value }) },
+    TIME_RANGES.map(([value, title]) => h("option", { value, selected: value === minutes }, title)),
   );

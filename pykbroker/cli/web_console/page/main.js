@@ -1,22 +1,22 @@
-// Which view belongs to which address, and the keys.
+// The entry point: routing and keyboard shortcuts.
 
 import { brokers } from "./brokers.js";
-import { group, groups, readers } from "./groups.js";
-import { noteLags } from "./lag.js";
+import { group, groups, topicGroups } from "./groups.js";
+import { pollLags } from "./lag.js";
 import { records } from "./records.js";
 import { requests } from "./requests.js";
-import { refresh, start } from "./screen.js";
+import { refresh, start } from "./shell.js";
 import { partitions, settings, topics } from "./topics.js";
 
-function viewOf({ path: [kind, name, part] }) {
+function viewFor({ path: [kind, name, part] }) {
   if (kind === "groups") return name === undefined ? groups : group;
   if (kind === "brokers") return brokers;
   if (kind === "requests") return requests;
   if (name === undefined) return topics;
-  return { partitions, groups: readers, settings }[part] ?? records;
+  return { partitions, groups: topicGroups, settings }[part] ?? records;
 }
 
-const STEPS = { ArrowDown: 1, ArrowUp: -1 };
+const ROW_STEPS = { ArrowDown: 1, ArrowUp: -1 };
 
 function onKey(event) {
   const { key, target } = event;
@@ -27,16 +27,16 @@ function onKey(event) {
   }
   if (key === "/") document.querySelector(".search")?.focus();
   else if (key === "r") refresh();
-  else if (!(key in STEPS) || !step(STEPS[key], target)) return;
+  else if (!(key in ROW_STEPS) || !moveFocus(ROW_STEPS[key], target)) return;
   event.preventDefault();
 }
 
-/** To the next row of the table. Outside of tables the arrows scroll, as ever. */
-function step(by, target) {
-  const rows = [...document.querySelectorAll("tbody tr:not(.whole) > td:first-child :is(a, button)")];
+/** Move the focus by `delta` table rows. Return false outside a table, where the arrow keys scroll. */
+function moveFocus(delta, target) {
+  const rows = [...document.querySelectorAll("tbody tr:not(.details) > td:first-child :is(a, button)")];
   const at = rows.indexOf(target);
   if (at < 0 && !target.matches("body, main")) return false;
-  const next = rows[at + by];
+  const next = rows[at + delta];
   next?.focus();
   return Boolean(next);
 }
@@ -46,5 +46,5 @@ document.querySelector(".skip").onclick = (event) => {
   event.preventDefault();
   document.getElementById("content").focus();
 };
-start(viewOf);
-noteLags();
+start(viewFor);
+pollLags();

@@ -1,107 +1,112 @@
-// Fields for the bytes of a record, which somebody writes as text or as hex digits, or which are null.
+// Form fields for a record's bytes, which the user enters as text, hex, JSON for a schema, or null.
 //
-// What nobody has touched is not sent: the server takes it from the record that is written again. So bytes stay what they
-// are, also where a field of the browser could not hold them.
+// Unedited parts are not sent: the server copies them from the original record. So they stay byte-identical, even if a
+// browser field cannot represent them.
 
 import { h } from "./dom.js";
 import { bytes, counted } from "./format.js";
-import { octets, sizeShown } from "./record_text.js";
+import { loadedSize, toBytes } from "./record_text.js";
 
-const FORMS = { text: "text", hex: "hex digits", schema: "JSON by its schema", null: "null" };
+const FORMATS = { text: "text", hex: "hex", schema: "JSON with schema", null: "null" };
 
-const hexOf = (data) => [...data].map((each) => each.toString(16).padStart(2, "0")).join(" ");
+const toHex = (data) => [...data].map((each) => each.toString(16).padStart(2, "0")).join(" ");
 
-/** What a field begins with. known: bytes as the server shows them. */
-export function draft(known) {
-  const found = { known, isWhole: known === null || sizeShown(known) === known.size, hasReturns: false };
-  if (known === null) return { ...found, form: "null", written: "" };
-  const { decoded } = known;
-  if (decoded?.size && sizeShown(decoded) === decoded.size)
-    return { ...found, form: "schema", written: decoded.text };
-  const lines = known.text?.replaceAll("\r\n", "");
-  const hasReturns = known.text?.includes("\r") ?? false; // a field of the browser knows only \n
-  if (known.text === undefined || (hasReturns && /[\r\n]/.test(lines)))
-    return { ...found, form: "hex", written: hexOf(octets(known)) };
-  return { ...found, form: "text", written: known.text.replaceAll("\r\n", "\n"), hasReturns };
+/** Return a field's initial state for bytes from the API. */
+export function createDraft(original) {
+  const base = {
+    original,
+    isComplete: original === null || loadedSize(original) === original.size,
+    usesCrlf: false,
+  };
+  if (original === null) return { ...base, format: "null", input: "" };
+  const { decoded } = original;
+  if (decoded?.size && loadedSize(decoded) === decoded.size)
+    return { ...base, format: "schema", input: decoded.text };
+  const lines = original.text?.replaceAll("\r\n", "");
+  const usesCrlf = original.text?.includes("\r") ?? false; // A textarea turns every line ending into \n.
+  if (original.text === undefined || (usesCrlf && /[\r\n]/.test(lines)))
+    return { ...base, format: "hex", input: toHex(toBytes(original)) };
+  return { ...base, format: "text", input: original.text.replaceAll("\r\n", "\n"), usesCrlf };
 }
 
-/** As the server takes it. Fails where the digits are none. */
-export function given({ form, written, hasReturns }, what) {
-  if (form === "null") return null;
-  if (form === "text") return { text: hasReturns ? written.replaceAll("\n", "\r\n") : written };
-  if (form === "schema") return { schema: written };
-  const digits = written.replace(/\s/g, "");
+/** Encode a draft for the API. Throw an error for invalid hex. */
+export function encodeDraft({ format, input, usesCrlf }, label) {
+  if (format === "null") return null;
+  if (format === "text") return { text: usesCrlf ? input.replaceAll("\n", "\r\n") : input };
+  if (format === "schema") return { schema: input };
+  const digits = input.replace(/\s/g, "");
   if (digits.length % 2 || /[^0-9a-f]/i.test(digits))
-    throw new Error(`${what}: hex digits are pairs of 0-9 and a-f, such as 00 ff`);
+    throw new Error(`${label}: hex must be pairs of the digits 0-9 and a-f, such as 00 ff`);
   return { hex: digits };
 }
 
-/** One field. draft: see there; it keeps what somebody writes. head, more: what stands above it, in place of the label. */
-export function octetsField(label, draft, rows, head = h("span", { class: "quiet" }, label), more = null) {
-  if (!draft.isWhole) return untouchable(label, bytes(draft.known.size));
-  const note = h("small", { role: "status" });
+/** Create a field that edits `draft` in place. `head` replaces the label, and `extra` follows the format selector. */
+export function bytesField(label, draft, rows, head = h("span", { class: "quiet" }, label), extra = null) {
+  if (!draft.isComplete) return readOnlyField(label, bytes(draft.original.size));
+  const status = h("small", { role: "status" });
   const area = h("textarea", {
     "aria-label": label,
     rows,
     spellcheck: "false",
-    placeholder: draft.form === "null" ? "null" : null,
+    placeholder: draft.format === "null" ? "null" : null,
     oninput() {
-      draft.written = area.value;
-      if (draft.form === "null") choose("text");
+      draft.input = area.value;
+      if (draft.format === "null") choose("text");
     },
   });
-  area.value = draft.written;
-  const choose = (form) => {
-    draft.form = select.value = form;
-    area.placeholder = form === "null" ? "null" : "";
+  area.value = draft.input;
+  const choose = (format) => {
+    draft.format = select.value = format;
+    area.placeholder = format === "null" ? "null" : "";
   };
-  const turnInto = (form) => {
-    note.textContent = "";
+  const convertTo = (format) => {
+    status.textContent = "";
     try {
-      const data = octets(given(draft, label) ?? { text: "" });
-      if (form === "text" || form === "schema") draft.written = textOf(data);
-      else draft.written = form === "hex" ? hexOf(data) : "";
-      draft.hasReturns = false;
-      area.value = draft.written;
-      choose(form);
+      const data = toBytes(encodeDraft(draft, label) ?? { text: "" });
+      if (format === "text" || format === "schema") draft.input = decodeText(data);
+      else draft.input = format === "hex" ? toHex(data) : "";
+      draft.usesCrlf = false;
+      area.value = draft.input;
+      choose(format);
     } catch (error) {
-      note.textContent = error.message;
-      choose(draft.form);
+      status.textContent = error.message;
+      choose(draft.format);
     }
   };
   const select = h(
     "select",
-    { "aria-label": `${label}: written as`, onchange: () => turnInto(select.value) },
-    Object.entries(FORMS)
-      .filter(([form]) => form !== "schema" || draft.known?.decoded)
-      .map(([form, title]) => h("option", { value: form, selected: form === draft.form }, title)),
+    { "aria-label": `${label}: format`, onchange: () => convertTo(select.value) },
+    Object.entries(FORMATS)
+      .filter(([format]) => format !== "schema" || draft.original?.decoded)
+      .map(([format, title]) => h("option", { value: format, selected: format === draft.format }, title)),
   );
-  return h("div", { class: "octets" }, head, select, more, area, note);
+  return h("div", { class: "bytes-field" }, head, select, extra, area, status);
 }
 
-function textOf(data) {
-  const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-  let found;
+function decodeText(data) {
+  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+  let text;
   try {
-    found = text.decode(data);
+    text = decoder.decode(data);
   } catch {
-    throw new Error("These bytes are no text.");
+    throw new Error("These bytes are not valid UTF-8.");
   }
-  if (found.includes("\r")) throw new Error("A field for text cannot hold the returns (0d) in these bytes.");
-  return found;
+  if (text.includes("\r"))
+    throw new Error("A text field cannot hold the carriage returns (0d) in these bytes.");
+  return text;
 }
 
-const untouchable = (label, size) =>
+const readOnlyField = (label, size) =>
   h(
     "p",
-    { class: "octets" },
+    { class: "bytes-field" },
     h("span", { class: "quiet" }, label),
-    h("span", null, `${size}, written as they are`),
+    h("span", null, `${size}, copied unchanged`),
   );
 
-/** drafts: [{name, value: draft}]. */
-export function headersField(drafts, untouched) {
-  if (untouched) return untouchable("Headers", counted(untouched, "header"));
+/** Create the editor for headers, each {name, value: draft}. A non-zero `readOnlyCount` shows only that number. */
+export function headersField(drafts, readOnlyCount) {
+  if (readOnlyCount) return readOnlyField("Headers", counted(readOnlyCount, "header"));
   const list = h("div", null);
   const draw = () => list.replaceChildren(...drafts.map(row), add);
   const add = h(
@@ -109,12 +114,12 @@ export function headersField(drafts, untouched) {
     {
       type: "button",
       onclick() {
-        drafts.push({ name: "", value: draft({ size: 0, text: "" }) });
+        drafts.push({ name: "", value: createDraft({ size: 0, text: "" }) });
         draw();
-        list.querySelector(".octets:last-of-type input").focus();
+        list.querySelector(".bytes-field:last-of-type input").focus();
       },
     },
-    "Add a header",
+    "Add header",
   );
   const row = (each, index) => {
     const name = h("input", {
@@ -135,7 +140,7 @@ export function headersField(drafts, untouched) {
       { type: "button", "aria-label": `Remove header ${index + 1}`, onclick: remove },
       "Remove",
     );
-    return octetsField(`Value of header ${index + 1}`, each.value, 1, name, button);
+    return bytesField(`Value of header ${index + 1}`, each.value, 1, name, button);
   };
   draw();
   return h("fieldset", null, h("legend", { class: "quiet" }, "Headers"), list);

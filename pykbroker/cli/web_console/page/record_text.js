@@ -1,13 +1,13 @@
-// Bytes of a record as JSON, text or hex digits. A number in JSON keeps all its digits: it is laid out, and not read.
+// Rendering of a record's bytes as JSON, text or hex. JSON is formatted token by token, so numbers keep all their digits.
 
 import { h } from "./dom.js";
 
-const MOST_COLOURED = 100000; // characters
-const MOST_DUMPED = 16384; // bytes
+const MAX_HIGHLIGHT_LENGTH = 100000;
+const MAX_DUMP_BYTES = 16384;
 const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
-/** "json", "text" or "hex": what fits these bytes best. */
-export function bestForm(bytes) {
+/** Return the best format for these bytes: "json", "text" or "hex". */
+export function bestFormat(bytes) {
   if (bytes.text === undefined) return "hex";
   if (!/^\s*[[{]/.test(bytes.text)) return "text";
   try {
@@ -18,41 +18,41 @@ export function bestForm(bytes) {
   }
 }
 
-export function drawn(bytes, form) {
-  if (form === "hex") return hexDump(octets(bytes));
-  const text = bytes.text ?? new TextDecoder().decode(octets(bytes));
-  return form === "json" ? laidOut(text) : text;
+export function renderBytes(bytes, format) {
+  if (format === "hex") return hexDump(toBytes(bytes));
+  const text = bytes.text ?? new TextDecoder().decode(toBytes(bytes));
+  return format === "json" ? formatJson(text) : text;
 }
 
-/** schema: JSON that the server writes by a schema. */
-export function octets({ text, hex, schema = text }) {
+/** Convert {text}, {hex} or {schema}, which is JSON text, into a Uint8Array. */
+export function toBytes({ text, hex, schema = text }) {
   return schema !== undefined
     ? new TextEncoder().encode(schema)
     : Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
-/** How many of the bytes are here. */
-export const sizeShown = (bytes) => octets(bytes).length;
+/** Return how many bytes the API has sent, which can be fewer than `bytes.size`. */
+export const loadedSize = (bytes) => toBytes(bytes).length;
 
 function hexDump(data) {
   const width = matchMedia("(max-width: 700px)").matches ? 8 : 16;
   const lines = [];
-  const end = Math.min(data.length, MOST_DUMPED);
+  const end = Math.min(data.length, MAX_DUMP_BYTES);
   for (let at = 0; at < end; at += width) {
     const row = [...data.subarray(at, Math.min(at + width, end))];
     const digits = row.map((each) => each.toString(16).padStart(2, "0")).join(" ");
-    const signs = row.map((each) => (each > 31 && each < 127 ? String.fromCharCode(each) : "·")).join("");
-    lines.push(`${at.toString(16).padStart(6, "0")} ${digits.padEnd(3 * width)}${signs}`);
+    const ascii = row.map((each) => (each > 31 && each < 127 ? String.fromCharCode(each) : "·")).join("");
+    lines.push(`${at.toString(16).padStart(6, "0")} ${digits.padEnd(3 * width)}${ascii}`);
   }
   if (end < data.length) lines.push("…");
   return h("span", { class: "dump" }, lines.join("\n"));
 }
 
-/** Of valid JSON: each value on a line, with its kind as the class of its element. */
-function laidOut(text) {
+/** Indent valid JSON, with a CSS class for each type of token. */
+function formatJson(text) {
   const out = [];
   const tokens = text.match(TOKEN) ?? [];
-  const isColoured = text.length <= MOST_COLOURED;
+  const isHighlighted = text.length <= MAX_HIGHLIGHT_LENGTH;
   let depth = 0;
   const line = () => out.push(`\n${"  ".repeat(depth)}`);
   tokens.forEach((token, index) => {
@@ -73,12 +73,13 @@ function laidOut(text) {
       out.push(token);
       line();
     } else if (token === ":") out.push(": ");
-    else out.push(isColoured ? h("span", { class: next === ":" ? "key" : kindOf(token) }, token) : token);
+    else
+      out.push(isHighlighted ? h("span", { class: next === ":" ? "key" : tokenClass(token) }, token) : token);
   });
   return out;
 }
 
-function kindOf(token) {
+function tokenClass(token) {
   if (token.startsWith('"')) return "string";
-  return /^[-\d]/.test(token) ? "digits" : "word";
+  return /^[-\d]/.test(token) ? "numeric" : "literal";
 }

@@ -1,38 +1,38 @@
-// The records of a topic: a list that goes on where it ended, and each record whole when it is opened.
+// The Records tab of a topic: a list that loads more on demand, and the details of each opened record.
 
-import { ask } from "./asking.js";
-import { writeAgain } from "./changes.js";
+import { apiGet } from "./api.js";
+import { resendRecord } from "./changes.js";
+import { cell, empty, healthBadge, searchField, table } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, day, time } from "./format.js";
-import { redraw, refresh, tell } from "./screen.js";
-import { cell, empty, healthOf, searchField, table } from "./parts.js";
-import { turn } from "./places.js";
-import { bestForm, drawn, sizeShown } from "./record_text.js";
+import { bestFormat, loadedSize, renderBytes } from "./record_text.js";
+import { setQuery } from "./router.js";
+import { redraw, refresh, showNotice } from "./shell.js";
 import { topicHead } from "./topics.js";
 
-const MOST_CHOICES = 1000;
-const TYPING_MS = 600; // a search may read much
-const CLOCK = "12:00:00.000".length; // a time of today has no more
-const FORMS = { schema: "By its schema", json: "JSON", text: "Text", hex: "Hex" };
-const opened = new Map(); // "topic:partition:offset" -> what is known of the record, and the forms that were chosen
+const MAX_PARTITION_OPTIONS = 1000;
+const SEARCH_DEBOUNCE_MS = 600; // A search can read a lot of data.
+const TIME_LENGTH = "12:00:00.000".length; // A longer timestamp includes the date.
+const FORMATS = { schema: "Decoded", json: "JSON", text: "Text", hex: "Hex" };
+const opened = new Map(); // By "topic:partition:offset": the loaded record or the error, and the chosen formats.
 const keyOf = (topic, row) => `${topic}:${row.partition}:${row.offset}`;
 
 export const records = {
   title: ({ path }) => path[1],
   head: topicHead,
-  everyMs: 5000,
-  /** New records would push away what somebody reads. */
-  isHeld: (data, { values }) =>
-    data.isLong || opened.size > 0 || values.search || values.offset || values.time_ms,
+  refreshMs: 5000,
+  /** New records would move the rows that the user is reading. */
+  isPaused: (data, { values }) =>
+    data.isExtended || opened.size > 0 || values.search || values.offset || values.time_ms,
   async load({ path, values }, signal) {
-    const asked = { ...values, topic: path[1] };
-    const [topic, found] = await Promise.all([
-      ask("topic", { name: path[1] }, signal),
-      ask("records", asked, signal),
+    const query = { ...values, topic: path[1] };
+    const [topic, page] = await Promise.all([
+      apiGet("topic", { name: path[1] }, signal),
+      apiGet("records", query, signal),
     ]);
-    const there = new Set(found.rows.map((row) => keyOf(path[1], row)));
-    for (const key of opened.keys()) if (!there.has(key)) opened.delete(key);
-    return { topic, asked, ...found };
+    const visible = new Set(page.rows.map((row) => keyOf(path[1], row)));
+    for (const key of opened.keys()) if (!visible.has(key)) opened.delete(key);
+    return { topic, query, ...page };
   },
   draw(data, { path, values }, cluster) {
     const { topic, rows } = data;
@@ -43,17 +43,21 @@ export const records = {
         "p",
         { class: "quiet" },
         sizes.join(", "),
-        (topic.leaderless > 0 || topic.behind > 0) && [", ", healthOf(topic)],
+        (topic.leaderless > 0 || topic.behind > 0) && [", ", healthBadge(topic)],
       ),
       filters(topic, values),
       rows.length
         ? table(
             COLUMNS,
             rows.map((row) => recordRows(path[1], row, values.search, cluster.may_write)),
-            { class: rows.some((row) => time(row.timestamp).length > CLOCK) ? "records dated" : "records" },
+            {
+              class: rows.some((row) => time(row.timestamp).length > TIME_LENGTH)
+                ? "records dated"
+                : "records",
+            },
           )
-        : nothing(data, values),
-      goOn(data, values),
+        : emptyState(data, values),
+      pager(data, values),
     ];
   },
 };
@@ -64,16 +68,22 @@ function filters(topic, values) {
   const option = (name, value, title) =>
     h("option", { value, selected: (values[name] ?? "") === value }, title);
   const select = (name, label, ...options) =>
-    h("select", { "aria-label": label, onchange: (event) => turn({ [name]: event.target.value }) }, options);
+    h(
+      "select",
+      { "aria-label": label, onchange: (event) => setQuery({ [name]: event.target.value }) },
+      options,
+    );
   const numbers = new Set(
-    Array.from({ length: Math.min(topic.partition_count, MOST_CHOICES) }, (_, number) => String(number)),
+    Array.from({ length: Math.min(topic.partition_count, MAX_PARTITION_OPTIONS) }, (_, number) =>
+      String(number),
+    ),
   );
   if (values.partition) numbers.add(values.partition);
   const isOldest = values.order === "oldest";
   return h(
     "div",
     { class: "filters" },
-    searchField("Search keys, values and headers", TYPING_MS),
+    searchField("Search keys, values and headers", SEARCH_DEBOUNCE_MS),
     select(
       "partition",
       "Partition",
@@ -91,7 +101,7 @@ function filters(topic, values) {
         pattern: "[0-9]*",
         placeholder: isOldest ? "first" : "last",
         value: values.offset ?? "",
-        onchange: (event) => turn({ offset: event.target.value.replace(/\D/g, ""), time_ms: "" }),
+        onchange: (event) => setQuery({ offset: event.target.value.replace(/\D/g, ""), time_ms: "" }),
       }),
     ),
     h(
@@ -101,39 +111,39 @@ function filters(topic, values) {
       h("input", {
         type: "datetime-local",
         step: "1",
-        value: values.time_ms ? local(Number(values.time_ms)) : "",
+        value: values.time_ms ? toDatetimeLocal(Number(values.time_ms)) : "",
         onchange: (event) =>
-          turn({ time_ms: event.target.value ? new Date(event.target.value).getTime() : "", offset: "" }),
+          setQuery({ time_ms: event.target.value ? new Date(event.target.value).getTime() : "", offset: "" }),
       }),
     ),
     h("button", { onclick: refresh }, "Refresh"),
   );
 }
 
-function local(ms) {
+function toDatetimeLocal(ms) {
   const date = new Date(ms);
   return Number.isNaN(date.getTime()) ? "" : `${day(date)}T${time(ms, true).slice(11, 19)}`;
 }
 
 function recordRows(topic, row, search, mayWrite) {
   const key = keyOf(topic, row);
-  const more = opened.get(key);
+  const state = opened.get(key);
   if (row.trouble) {
-    const why = `This record cannot be shown: ${row.trouble}.`;
+    const message = `This record cannot be shown: ${row.trouble}.`;
     return h(
       "tr",
       { "data-key": key },
       cell("when", "–"),
       cell("number", row.partition),
       cell("number", count(row.offset)),
-      h("td", { colspan: 2, class: "warn" }, why),
+      h("td", { colspan: 2, class: "warn" }, message),
     );
   }
   const button = h(
     "button",
     {
       class: "open",
-      "aria-expanded": String(Boolean(more)),
+      "aria-expanded": String(Boolean(state)),
       "aria-label": `Record ${row.offset} of partition ${row.partition}`,
     },
     time(row.timestamp),
@@ -148,16 +158,16 @@ function recordRows(topic, row, search, mayWrite) {
       cell("key", preview(row.key, search)),
       cell("value", preview(row.value, search)),
     ),
-    more &&
+    state &&
       h(
         "tr",
-        { class: "whole", "data-key": `${key} whole` },
-        h("td", { colspan: 5 }, whole(topic, more, mayWrite)),
+        { class: "details", "data-key": `${key} details` },
+        h("td", { colspan: 5 }, details(topic, state, mayWrite)),
       ),
   ];
 }
 
-/** What was looked for is marked. */
+/** Render the start of a key or value, with the search text highlighted. */
 function preview(data, search) {
   if (data === null) return h("span", { class: "quiet" }, "null");
   if (data.decoded) return preview(data.decoded, search);
@@ -176,38 +186,38 @@ function preview(data, search) {
 }
 
 async function toggle(topic, row, key) {
-  if (String(getSelection())) return; // somebody marks text in the row
+  if (String(getSelection())) return; // The user is selecting text.
   if (opened.delete(key)) return redraw();
   opened.set(key, {});
   redraw();
   try {
-    const found = await ask("record", { topic, partition: row.partition, offset: row.offset });
-    if (opened.has(key)) opened.set(key, { found });
-  } catch (trouble) {
-    if (opened.has(key)) opened.set(key, { trouble });
+    const record = await apiGet("record", { topic, partition: row.partition, offset: row.offset });
+    if (opened.has(key)) opened.set(key, { record });
+  } catch (error) {
+    if (opened.has(key)) opened.set(key, { error });
   }
   redraw();
 }
 
-function whole(topic, more, mayWrite) {
-  if (more.trouble) return h("p", { class: "warn" }, more.trouble.message);
-  if (!more.found) return h("p", { class: "quiet" }, "Reading…");
-  const { found } = more;
+function details(topic, state, mayWrite) {
+  if (state.error) return h("p", { class: "warn" }, state.error.message);
+  if (!state.record) return h("p", { class: "quiet" }, "Loading…");
+  const { record } = state;
   return [
     h(
       "p",
-      { class: "quiet place" },
-      `${time(found.timestamp, true)}, partition ${found.partition}, offset ${found.offset}`,
-      mayWrite && h("button", { class: "again", onclick: () => writeAgain(topic, found) }, "Write again"),
+      { class: "quiet position" },
+      `${time(record.timestamp, true)}, partition ${record.partition}, offset ${record.offset}`,
+      mayWrite && h("button", { class: "resend", onclick: () => resendRecord(topic, record) }, "Resend"),
     ),
-    data("Key", found.key, more),
-    data("Value", found.value, more),
-    found.headers.length > 0 && headers(found),
+    bytesSection("Key", record.key, state),
+    bytesSection("Value", record.value, state),
+    record.headers.length > 0 && headersSection(record),
   ];
 }
 
-function headers(found) {
-  const left = found.header_count - found.headers.length;
+function headersSection(record) {
+  const omitted = record.header_count - record.headers.length;
   return h(
     "section",
     null,
@@ -215,26 +225,26 @@ function headers(found) {
     h(
       "dl",
       { class: "headers" },
-      found.headers.map(([name, value]) => [h("dt", null, name), h("dd", null, preview(value))]),
+      record.headers.map(([name, value]) => [h("dt", null, name), h("dd", null, preview(value))]),
     ),
-    left > 0 && h("p", { class: "quiet" }, `${counted(left, "more header")}`),
+    omitted > 0 && h("p", { class: "quiet" }, `${counted(omitted, "more header")}`),
   );
 }
 
-function data(title, value, more) {
+function bytesSection(title, value, state) {
   if (value === null) return h("section", null, h("h2", null, title), h("p", { class: "quiet" }, "null"));
-  const best = value.decoded ? "schema" : bestForm(value);
-  const form = more[title] ?? best;
-  const known = best === "schema" || best === "json" ? [best, "text", "hex"] : ["text", "hex"];
+  const best = value.decoded ? "schema" : bestFormat(value);
+  const format = state[title] ?? best;
+  const formats = best === "schema" || best === "json" ? [best, "text", "hex"] : ["text", "hex"];
   const choose = (each) => () => {
-    more[title] = each;
+    state[title] = each;
     redraw();
   };
   const button = (each) =>
-    h("button", { "aria-pressed": String(each === form), onclick: choose(each) }, FORMS[each]);
+    h("button", { "aria-pressed": String(each === format), onclick: choose(each) }, FORMATS[each]);
   const copy = h("button", { onclick: copyShown }, "Copy");
-  const shown = form === "schema" ? value.decoded : value;
-  const there = sizeShown(shown);
+  const shown = format === "schema" ? value.decoded : value;
+  const shownSize = loadedSize(shown);
   return h(
     "section",
     null,
@@ -243,11 +253,12 @@ function data(title, value, more) {
       null,
       title,
       h("small", null, bytes(value.size)),
-      h("span", { class: "forms" }, known.map(button), navigator.clipboard && copy),
+      h("span", { class: "formats" }, formats.map(button), navigator.clipboard && copy),
     ),
-    value.reason && h("p", { class: "warn" }, `It cannot be decoded: ${value.reason}`),
-    h("pre", { tabindex: "0" }, drawn(shown, form === "schema" ? bestForm(shown) : form)),
-    there < shown.size && h("p", { class: "quiet" }, `The first ${bytes(there)} of ${bytes(shown.size)}.`),
+    value.reason && h("p", { class: "warn" }, `Decoding failed: ${value.reason}`),
+    h("pre", { tabindex: "0" }, renderBytes(shown, format === "schema" ? bestFormat(shown) : format)),
+    shownSize < shown.size &&
+      h("p", { class: "quiet" }, `Showing the first ${bytes(shownSize)} of ${bytes(shown.size)}.`),
   );
 }
 
@@ -256,39 +267,36 @@ async function copyShown({ target: button }) {
     await navigator.clipboard.writeText(button.closest("section").querySelector("pre").textContent);
     button.textContent = "Copied";
   } catch {
-    button.textContent = "The browser forbids it";
+    button.textContent = "Clipboard access denied";
   }
 }
 
-function nothing({ cursor, searched }, values) {
-  if (cursor) return empty("Nothing found so far.");
+function emptyState({ cursor, searched }, values) {
+  if (cursor) return empty("No matches so far.");
   if (values.search)
-    return empty(
-      "No record has this in its key, value or headers.",
-      `${counted(searched, "record")} searched.`,
-    );
-  const isNarrow = values.partition || values.offset || values.time_ms;
-  return empty(isNarrow ? "There are no records here." : "This topic has no records.");
+    return empty("No key, value or header matches the search.", `${counted(searched, "record")} searched.`);
+  const isFiltered = values.partition || values.offset || values.time_ms;
+  return empty(isFiltered ? "No records match these filters." : "This topic has no records.");
 }
 
-/** How far it was looked, and the way on. */
-function goOn(found, values) {
-  const { cursor, searched, searched_to_ms: reached, omitted_partitions: omitted } = found;
-  const older = values.order === "oldest" ? "newer" : "older";
-  const more = async (event) => {
+/** Show the progress of a search, and the button that loads more. */
+function pager(page, values) {
+  const { cursor, searched, searched_to_ms: reached, omitted_partitions: omitted } = page;
+  const direction = values.order === "oldest" ? "newer" : "older";
+  const loadMore = async (event) => {
     const button = event.target;
     button.disabled = true;
     try {
-      const next = await ask("records", { ...found.asked, cursor });
-      const rows = [...found.rows, ...next.rows];
-      Object.assign(found, next, {
+      const next = await apiGet("records", { ...page.query, cursor });
+      const rows = [...page.rows, ...next.rows];
+      Object.assign(page, next, {
         rows,
         searched: searched + next.searched,
         omitted_partitions: omitted,
-        isLong: true,
+        isExtended: true,
       });
-    } catch (trouble) {
-      return tell(trouble.message);
+    } catch (error) {
+      return showNotice(error.message);
     } finally {
       button.disabled = false;
     }
@@ -300,12 +308,16 @@ function goOn(found, values) {
     { class: "pages" },
     values.search && cursor && h("span", null, `${counted(searched, "record")} searched${upTo}`),
     cursor &&
-      h("button", { onclick: more }, values.search ? `Search ${older} records` : `Show ${older} records`),
+      h(
+        "button",
+        { onclick: loadMore },
+        values.search ? `Search ${direction} records` : `Show ${direction} records`,
+      ),
     omitted > 0 &&
       h(
         "span",
         { class: "warn" },
-        `${counted(omitted, "more partition")} with records: choose one to see them.`,
+        `${counted(omitted, "more partition")} with records not shown. Select a partition to see them.`,
       ),
   );
 }

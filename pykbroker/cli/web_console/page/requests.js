@@ -1,20 +1,20 @@
-// What clients have just asked a broker of `pykbroker dev`.
+// The Requests view, which shows the request log of a `pykbroker dev` broker.
 
-import { ask } from "./asking.js";
+import { apiGet } from "./api.js";
+import { cell, empty, searchField, table } from "./components.js";
 import { h } from "./dom.js";
 import { count, time } from "./format.js";
-import { redraw } from "./screen.js";
-import { cell, empty, searchField, table } from "./parts.js";
-import { turn } from "./places.js";
+import { setQuery } from "./router.js";
+import { redraw } from "./shell.js";
 
-const opened = new Map(); // number -> the request
+const opened = new Map(); // The loaded request or the error, by request number.
 
 export const requests = {
   title: () => "Requests",
-  everyMs: 2000,
-  load: ({ values }, signal) => ask("requests", values, signal),
+  refreshMs: 2000,
+  load: ({ values }, signal) => apiGet("requests", values, signal),
   draw({ all, rows }, { values }) {
-    const onchange = (event) => turn({ polls: event.target.checked ? "1" : "" });
+    const onchange = (event) => setQuery({ polls: event.target.checked ? "1" : "" });
     const polls = h("input", { type: "checkbox", checked: values.polls === "1", onchange });
     return [
       h(
@@ -22,28 +22,28 @@ export const requests = {
         { class: "bar" },
         h("h1", null, "Requests ", h("small", null, count(all))),
         searchField("Search by API, client, topic or group"),
-        h("label", { class: "check" }, polls, "Fetch and heartbeats, too"),
+        h("label", { class: "check" }, polls, "Show fetches and heartbeats"),
       ),
       rows.length
         ? table(
-            [["Time"], ["Request"], ["About"], ["Client"], ["Faults and errors"]],
+            [["Time"], ["Request"], ["Topics and groups"], ["Client"], ["Faults and errors"]],
             rows.map(requestRows),
             {
               class: "requests",
             },
           )
-        : empty(values.search ? "No request fits." : "No client has asked anything yet."),
+        : empty(values.search ? "No request matches the search." : "No client has sent a request yet."),
     ];
   },
 };
 
 function requestRows(row) {
-  const more = opened.get(row.number);
+  const state = opened.get(row.number);
   const button = h(
     "button",
     {
       class: "open",
-      "aria-expanded": String(Boolean(more)),
+      "aria-expanded": String(Boolean(state)),
       "aria-label": `${row.api}, request ${row.number}`,
     },
     time(row.at_ms),
@@ -54,12 +54,16 @@ function requestRows(row) {
       { class: "record", "data-key": row.number, onclick: () => toggle(row.number) },
       cell("when", button),
       cell("api", row.api, h("small", null, ` v${row.version}`)),
-      cell("about", [...row.topics, ...row.groups.map((name) => `group ${name}`)].join(", ")),
+      cell("resources", [...row.topics, ...row.groups.map((name) => `group ${name}`)].join(", ")),
       cell("client", row.client ?? row.peer),
       cell("errors", h("span", { class: "warn" }, [...row.faults, ...row.errors].join(", "))),
     ),
-    more &&
-      h("tr", { class: "whole", "data-key": `${row.number} whole` }, h("td", { colspan: 5 }, whole(more))),
+    state &&
+      h(
+        "tr",
+        { class: "details", "data-key": `${row.number} details` },
+        h("td", { colspan: 5 }, details(state)),
+      ),
   ];
 }
 
@@ -68,18 +72,18 @@ async function toggle(number) {
   if (opened.delete(number)) return redraw();
   opened.set(number, {});
   try {
-    opened.set(number, { found: await ask("request", { number }) });
-  } catch (trouble) {
-    opened.set(number, { trouble });
+    opened.set(number, { request: await apiGet("request", { number }) });
+  } catch (error) {
+    opened.set(number, { error });
   }
   redraw();
 }
 
-function whole({ found, trouble }) {
-  if (trouble) return h("p", { class: "warn" }, trouble.message);
-  if (!found) return h("p", { class: "quiet" }, "Reading…");
+function details({ request, error }) {
+  if (error) return h("p", { class: "warn" }, error.message);
+  if (!request) return h("p", { class: "quiet" }, "Loading…");
   return [
-    h("p", { class: "quiet" }, `From ${found.peer}`),
-    h("pre", { tabindex: "0" }, found.body, found.size > found.body.length && "…"),
+    h("p", { class: "quiet" }, `From ${request.peer}`),
+    h("pre", { tabindex: "0" }, request.body, request.size > request.body.length && "…"),
   ];
 }

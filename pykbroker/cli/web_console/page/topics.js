@@ -1,36 +1,36 @@
-// The list of topics, and a topic's partitions and settings.
+// The list of topics, and the Partitions and Settings tabs of a topic.
 
-import { ask } from "./asking.js";
+import { apiGet } from "./api.js";
 import { changeSetting, createTopic, deleteTopic, produce } from "./changes.js";
-import { h } from "./dom.js";
-import { bytes, count, counted, inWords } from "./format.js";
 import {
   cell,
   empty,
-  fact,
-  facts,
-  healthOf,
+  healthBadge,
   nameCell,
-  nameHead,
-  pages,
+  nameHeading,
+  pagination,
+  property,
+  propertyList,
   replicas,
   searchField,
   table,
-} from "./parts.js";
-import { to, turn } from "./places.js";
+} from "./components.js";
+import { h } from "./dom.js";
+import { bytes, count, counted, humanize } from "./format.js";
+import { routeUrl, setQuery } from "./router.js";
 
-const TOPICS_AT_ONCE = 100;
-const PARTITIONS_AT_ONCE = 200;
+const TOPICS_PER_PAGE = 100;
+const PARTITIONS_PER_PAGE = 200;
 
 export const topics = {
   title: () => "Topics",
-  everyMs: 5000,
-  load: ({ values }, signal) => ask("topics", values, signal),
+  refreshMs: 5000,
+  load: ({ values }, signal) => apiGet("topics", values, signal),
   draw({ all, fitting, from, rows }, { values }, cluster) {
     const internal = h("input", {
       type: "checkbox",
       checked: values.internal === "1",
-      onchange: (event) => turn({ internal: event.target.checked ? "1" : "", from: "" }),
+      onchange: (event) => setQuery({ internal: event.target.checked ? "1" : "", from: "" }),
     });
     return [
       h(
@@ -38,11 +38,11 @@ export const topics = {
         { class: "bar" },
         h("h1", null, "Topics ", h("small", null, count(all))),
         searchField("Search topics"),
-        h("label", { class: "check" }, internal, "Kafka’s own"),
+        h("label", { class: "check" }, internal, "Show internal topics"),
         cluster.may_write && h("button", { class: "strong", onclick: createTopic }, "New topic"),
       ),
       rows.length ? table(TOPIC_COLUMNS, rows.map(topicRow)) : noTopics(all, cluster),
-      pages(from, rows.length, fitting, TOPICS_AT_ONCE),
+      pagination(from, rows.length, fitting, TOPICS_PER_PAGE),
     ];
   },
 };
@@ -62,48 +62,57 @@ const topicRow = (row) =>
     { "data-key": row.name },
     nameCell(
       row.name,
-      to(["topics", row.name]),
-      row.internal && h("small", null, "Kafka’s own"),
-      (row.leaderless > 0 || row.behind > 0) && h("div", { class: "narrow" }, healthOf(row)),
+      routeUrl(["topics", row.name]),
+      row.internal && h("small", null, "internal"),
+      (row.leaderless > 0 || row.behind > 0) && h("div", { class: "narrow" }, healthBadge(row)),
     ),
     cell("number", count(row.partitions)),
     cell("number wide", count(row.replicas)),
     cell("number", count(row.records)),
     cell("number wide", bytes(row.bytes)),
-    cell("wide fit", healthOf(row)),
+    cell("wide fit", healthBadge(row)),
   );
 
-const changer = (topic, row) =>
+const changeButton = (topic, row) =>
   h(
     "button",
     { class: "link", "aria-label": `Change ${row.name}`, onclick: () => changeSetting(topic, row) },
-    broken(row.name),
+    wrappable(row.name),
   );
 
-/** A name that a narrow screen breaks behind its dots. */
-const broken = (name) => name.split(/(?<=\.)/).map((part, index) => [index > 0 && h("wbr"), part]);
+/** Let a setting's name wrap after its dots. */
+const wrappable = (name) => name.split(/(?<=\.)/).map((part, index) => [index > 0 && h("wbr"), part]);
 
 function noTopics(all, cluster) {
-  if (all) return empty("No topic has this in its name.");
-  if (cluster.may_write) return empty("There are no topics yet.", "“New topic” makes one.");
-  return empty("There are no topics yet.", h("code", null, "pykbroker topic create orders"), " makes one.");
+  if (all) return empty("No topic matches the search.");
+  if (cluster.may_write) return empty("There are no topics yet.", "Create one with “New topic”.");
+  return empty(
+    "There are no topics yet.",
+    "Create one with ",
+    h("code", null, "pykbroker topic create orders"),
+    ".",
+  );
 }
 
-/** The head of all pages about one topic. */
-export function topicHead({ path: [, name, at] }, cluster) {
+/** The heading and the tabs of a topic. */
+export function topicHead({ path: [, name, activeTab] }, cluster) {
   const tab = (title, part) =>
     h(
       "a",
-      { href: to(["topics", name, part].filter(Boolean)), "aria-current": at === part && "page" },
+      {
+        href: routeUrl(["topics", name, part].filter(Boolean)),
+        "aria-current": activeTab === part && "page",
+      },
       title,
     );
   return [
     h(
       "div",
       { class: "bar" },
-      nameHead(name),
-      h("span", { class: "room" }),
-      cluster.may_write && h("button", { onclick: () => produce(name, cluster.has_schemas) }, "Write a record"),
+      nameHeading(name),
+      h("span", { class: "spacer" }),
+      cluster.may_write &&
+        h("button", { onclick: () => produce(name, cluster.has_schemas) }, "Produce record"),
       cluster.may_write && h("button", { class: "danger", onclick: () => deleteTopic(name) }, "Delete"),
     ),
     h(
@@ -120,21 +129,21 @@ export function topicHead({ path: [, name, at] }, cluster) {
 export const partitions = {
   title: ({ path }) => `${path[1]}: partitions`,
   head: topicHead,
-  everyMs: 5000,
-  load: ({ path, values }, signal) => ask("topic", { ...values, name: path[1] }, signal),
+  refreshMs: 5000,
+  load: ({ path, values }, signal) => apiGet("topic", { ...values, name: path[1] }, signal),
   draw: (topic, { path }) => [
-    facts(
-      fact("Partitions", count(topic.partition_count)),
-      fact("Records", count(topic.records)),
-      fact("Size", bytes(topic.bytes)),
-      fact("Replication", healthOf(topic)),
-      topic.id && fact("Id", h("code", null, topic.id)),
+    propertyList(
+      property("Partitions", count(topic.partition_count)),
+      property("Records", count(topic.records)),
+      property("Size", bytes(topic.bytes)),
+      property("Replication", healthBadge(topic)),
+      topic.id && property("ID", h("code", null, topic.id)),
     ),
     table(
       PARTITION_COLUMNS,
       topic.partitions.map((row) => partitionRow(path[1], row)),
     ),
-    pages(topic.from, topic.partitions.length, topic.partition_count, PARTITIONS_AT_ONCE),
+    pagination(topic.from, topic.partitions.length, topic.partition_count, PARTITIONS_PER_PAGE),
   ],
 };
 
@@ -142,7 +151,7 @@ const PARTITION_COLUMNS = [
   ["Partition", "number"],
   ["Leader", "number"],
   ["Replicas"],
-  ["First offset", "number wide"],
+  ["Start offset", "number wide"],
   ["End offset", "number"],
   ["Records", "number wide"],
   ["Size", "number wide"],
@@ -152,7 +161,7 @@ const partitionRow = (name, row) =>
   h(
     "tr",
     null,
-    cell("number", h("a", { href: to(["topics", name], { partition: row.partition }) }, row.partition)),
+    cell("number", h("a", { href: routeUrl(["topics", name], { partition: row.partition }) }, row.partition)),
     cell("number", row.leader ?? h("span", { class: "bad" }, "none")),
     cell(null, replicas(row)),
     cell("number wide", count(row.first)),
@@ -164,16 +173,16 @@ const partitionRow = (name, row) =>
 export const settings = {
   title: ({ path }) => `${path[1]}: settings`,
   head: topicHead,
-  load: ({ path }, signal) => ask("settings", { name: path[1] }, signal),
+  load: ({ path }, signal) => apiGet("settings", { name: path[1] }, signal),
   draw: (rows, { path }, cluster) => [
     h(
       "p",
       { class: "quiet" },
-      `${counted(rows.filter((row) => row.own).length, "setting")} set for this topic, the others as the broker has them.`,
-      !cluster.may_write && [" ", h("code", null, "pykbroker console --write"), " also changes them."],
+      `${counted(rows.filter((row) => row.own).length, "setting")} overridden for this topic. The others have the broker’s values.`,
+      !cluster.may_write && [" To change them, run ", h("code", null, "pykbroker console --write"), "."],
     ),
     table(
-      [["Setting"], ["Value"], ["Set for", "wide"]],
+      [["Setting"], ["Value"], ["Source", "wide"]],
       rows.map((row) => settingRow(path[1], row, cluster.may_write)),
     ),
   ],
@@ -182,13 +191,13 @@ export const settings = {
 const settingRow = (topic, row, mayWrite) =>
   h(
     "tr",
-    { class: row.own ? "own" : null, "data-key": row.name },
-    cell("setting", mayWrite ? changer(topic, row) : broken(row.name)),
+    { class: row.own ? "override" : null, "data-key": row.name },
+    cell("setting", mayWrite ? changeButton(topic, row) : wrappable(row.name)),
     cell(
       "value",
       row.value === "" ? h("span", { class: "quiet" }, "empty") : (row.value ?? "–"),
       " ",
-      h("small", null, inWords(row.name, row.value)),
+      h("small", null, humanize(row.name, row.value)),
     ),
     cell("quiet wide", row.source),
   );

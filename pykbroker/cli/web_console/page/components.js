@@ -1,0 +1,118 @@
+// Components that several views share.
+
+import { h } from "./dom.js";
+import { count } from "./format.js";
+import { currentRoute, routeUrl, setQuery } from "./router.js";
+
+const DEBOUNCE_MS = 250;
+let debounceTimer = 0;
+
+/** Create a table from columns, each [title, class], and row elements. */
+export function table(columns, rows, attributes = {}) {
+  const headings = columns.map(([title, kind]) => h("th", { scope: "col", class: kind }, title));
+  const body = h("tbody", null, rows);
+  return h(
+    "div",
+    { class: "scroll" },
+    h("table", attributes, h("thead", null, h("tr", null, headings)), body),
+  );
+}
+
+export const cell = (kind, ...content) => h("td", { class: kind }, ...content);
+
+/** A one-line cell that fills the remaining width. */
+export const textCell = (kind, text) =>
+  h("td", { class: `text ${kind}`, title: typeof text === "string" && text }, text);
+
+const MAX_UNSPLIT_LENGTH = 32; // A name of this length fits on nearly every screen.
+const SUFFIX_LENGTH = 12;
+
+/** A one-line name with `below` under it. A long name keeps its end visible, where similar names differ. */
+export function nameCell(name, href, ...below) {
+  const isSplit = name.length > MAX_UNSPLIT_LENGTH && /^[!-~]*$/.test(name); // Other text may be right-to-left.
+  const parts = isSplit
+    ? [h("span", null, name.slice(0, -SUFFIX_LENGTH)), h("span", null, name.slice(-SUFFIX_LENGTH))]
+    : h("span", null, name);
+  const attributes = { class: "line", title: name, href, "aria-label": isSplit && href && name };
+  return cell("name", h(href ? "a" : "span", attributes, name ? parts : "(empty name)"), ...below);
+}
+
+/** A search field that updates the URL when the user stops typing. */
+export function searchField(label, debounceMs = DEBOUNCE_MS) {
+  const oninput = (event) => {
+    clearTimeout(debounceTimer);
+    const search = event.target.value;
+    debounceTimer = setTimeout(() => setQuery({ search, from: "" }), debounceMs);
+  };
+  return h("input", {
+    type: "search",
+    class: "search",
+    placeholder: label,
+    "aria-label": label,
+    value: currentRoute().values.search ?? "",
+    oninput,
+    spellcheck: "false",
+    autocomplete: "off",
+  });
+}
+
+/** Paging links for `length` rows that start at index `from`, out of `total`. */
+export function pagination(from, length, total, pageSize) {
+  if (total <= length && from === 0) return null;
+  const { path, values } = currentRoute();
+  const link = (title, start, isEnabled) =>
+    isEnabled && h("a", { class: "button", href: routeUrl(path, { ...values, from: start || "" }) }, title);
+  return h(
+    "p",
+    { class: "pages" },
+    h(
+      "span",
+      null,
+      length ? `${count(from + 1)}–${count(from + length)} of ${count(total)}` : `none of ${count(total)}`,
+    ),
+    link("Previous", Math.max(from - pageSize, 0), from > 0),
+    link("Next", from + length, from + length < total),
+  );
+}
+
+const MAX_HEADING_LENGTH = 60;
+
+/** The heading for a topic or group. A long name gets a smaller font. */
+export const nameHeading = (name) =>
+  h("h1", { class: name.length > MAX_HEADING_LENGTH ? "name long" : "name" }, name);
+
+export function empty(title, ...details) {
+  return h(
+    "div",
+    { class: "empty" },
+    h("p", { class: "title" }, title),
+    details.length > 0 && h("p", null, ...details),
+  );
+}
+
+export const property = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, ...value));
+
+export const propertyList = (...rows) => h("dl", { class: "properties" }, ...rows);
+
+/** Summarize the counts of offline and under-replicated partitions. */
+export function healthBadge({ leaderless, behind }) {
+  if (leaderless) return h("span", { class: "bad" }, `${count(leaderless)} offline`);
+  if (behind) return h("span", { class: "warn" }, `${count(behind)} under-replicated`);
+  return h("span", { class: "good" }, "in sync");
+}
+
+/** List a partition's replicas, and mark those outside the ISR. */
+export function replicas({ replicas: all, in_sync: inSync }) {
+  return all.map((id, index) => [
+    index > 0 && ", ",
+    inSync.includes(id)
+      ? String(id)
+      : h("span", { class: "warn", title: `Replica ${id} is not in the ISR` }, `${id} (out of sync)`),
+  ]);
+}
+
+/** Format a message as a sentence, with text in backquotes as code. */
+export function formatMessage(text) {
+  const sentence = `${text[0].toUpperCase()}${text.slice(1)}${/[.?]$/.test(text) ? "" : "."}`;
+  return sentence.split("`").map((part, index) => (index % 2 ? h("code", null, part) : part));
+}

@@ -1,0 +1,184 @@
+// The application shell, which shows one view at a time, refreshes it and reports errors. A view has:
+//
+//   title(route)                the document title
+//   load(route, signal)         a promise of the view's data
+//   draw(data, route, cluster)  the view's elements
+//   refreshMs                   the refresh interval (optional)
+//   isPaused(data, route)       whether to suspend the automatic refresh (optional)
+//   head(route, cluster)        a header that is shown even without data (optional)
+
+import { ApiError, apiGet, storeToken } from "./api.js";
+import { empty, formatMessage } from "./components.js";
+import { h, render } from "./dom.js";
+import { time } from "./format.js";
+import { currentRoute, routeUrl } from "./router.js";
+
+const RETRY_MS = 3000;
+const IDLE_FACTOR = 10; // Loading takes at most a tenth of the time, so a large cluster is polled less.
+const PROGRESS_DELAY_MS = 300;
+
+const ERROR_TITLES = {
+  unreachable: "No broker is reachable",
+  login: "Authentication failed",
+  missing: "Not found",
+  refused: "The broker rejected the request",
+  wrong: "Invalid request",
+  gone: "The console is unreachable",
+  locked: "Access token required",
+  bug: "Internal error in the console",
+};
+const TRANSIENT_ERRORS = ["unreachable", "login", "gone"];
+
+const element = (id) => document.getElementById(id);
+let findView;
+let route = { path: [], values: {} };
+let view;
+let cluster = null;
+let data = null;
+let loadedMs = 0;
+let lastError = null;
+let notice = "";
+let loading = new AbortController();
+let timer = 0;
+
+/** Start the application. `find` returns the view for a route. */
+export function start(find) {
+  findView = find;
+  addEventListener("hashchange", onNavigate);
+  document.addEventListener("visibilitychange", () => document.hidden || isPaused() || refresh());
+  onNavigate();
+}
+
+function onNavigate() {
+  storeToken();
+  const next = currentRoute();
+  const isNew = next.path.join("/") !== route.path.join("/");
+  route = next;
+  view = findView(route);
+  if (isNew) {
+    data = lastError = null;
+    notice = "";
+    scrollTo(0, 0);
+    redraw();
+    // Keyboard and screen reader users start at the new content.
+    if (document.activeElement === document.body) element("content").focus({ preventScroll: true });
+  }
+  refresh();
+}
+
+/** Reload the view's data, and schedule the next refresh. */
+export async function refresh() {
+  loading.abort();
+  clearTimeout(timer);
+  const controller = (loading = new AbortController());
+  const startMs = performance.now();
+  const progressTimer = setTimeout(() => (element("progress").hidden = false), PROGRESS_DELAY_MS);
+  try {
+    if (!cluster || lastError || cluster.has_requests)
+      cluster = await apiGet("cluster", {}, controller.signal);
+    const loaded = await view.load(route, controller.signal);
+    if (controller !== loading) return;
+    [data, lastError, loadedMs] = [loaded, null, Date.now()];
+  } catch (error) {
+    if (controller !== loading) return;
+    lastError = error instanceof ApiError ? error : new ApiError(String(error), "bug");
+    if (!TRANSIENT_ERRORS.includes(lastError.kind)) data = null;
+  } finally {
+    clearTimeout(progressTimer);
+    if (controller === loading) element("progress").hidden = true;
+  }
+  redraw();
+  const intervalMs = lastError ? RETRY_MS : view.refreshMs;
+  if (intervalMs) scheduleRefresh(Math.max(intervalMs, (performance.now() - startMs) * IDLE_FACTOR));
+}
+
+const isPaused = () => Boolean(data && !lastError && (!view.refreshMs || view.isPaused?.(data, route)));
+
+/** Refresh after a delay, but not while the tab is hidden or the view is paused. */
+function scheduleRefresh(delayMs) {
+  timer = setTimeout(() => {
+    if (document.hidden || isPaused()) scheduleRefresh(delayMs);
+    else refresh();
+  }, delayMs);
+}
+
+/** Render the view with the data that is already loaded. */
+export function redraw() {
+  document.title = `${view.title(route)} · pykbroker`;
+  drawNavigation();
+  const isStale = lastError && data;
+  render(
+    element("banner"),
+    isStale &&
+      h(
+        "p",
+        { class: "error" },
+        h("strong", null, ERROR_TITLES[lastError.kind]),
+        `. Last updated at ${time(loadedMs).slice(0, -4)}. `,
+        formatMessage(lastError.message),
+      ),
+    notice && h("p", { class: "notice" }, notice),
+  );
+  const main = element("content");
+  main.classList.toggle("stale", Boolean(isStale));
+  const head = cluster && lastError?.kind !== "missing" && view.head?.(route, cluster);
+  if (data) render(main, head, view.draw(data, route, cluster));
+  else if (lastError) render(main, head, drawError());
+  else render(main, head, h("p", { class: "waiting" }, "Loading…"));
+}
+
+/** Show a notice until the user navigates elsewhere. */
+export function showNotice(text) {
+  notice = text;
+  redraw();
+}
+
+function drawNavigation() {
+  const link = (title, name) =>
+    h("a", { href: routeUrl([name]), "aria-current": route.path[0] === name && "page" }, title);
+  render(
+    element("navigation"),
+    link("Topics", "topics"),
+    link("Groups", "groups"),
+    link("Brokers", "brokers"),
+    cluster?.has_requests && link("Requests", "requests"),
+  );
+  render(
+    element("cluster"),
+    cluster && [
+      cluster.further.length > 0 && brokerSelector(),
+      h("span", null, cluster.address),
+      h("small", null, cluster.may_write ? "read-write" : "read-only"),
+    ],
+  );
+}
+
+/** A selector for the additional brokers that tests have started. Each has its own URL prefix. */
+function brokerSelector() {
+  const root = cluster.name === null ? "./" : "../../";
+  const option = (name, title) => {
+    const value = name === null ? root : `${root}brokers/${encodeURIComponent(name)}/`;
+    return h("option", { value, selected: name === cluster.name }, title);
+  };
+  const onchange = (event) => location.assign(event.target.value);
+  return h(
+    "select",
+    { "aria-label": "Broker", onchange },
+    option(null, "main broker"),
+    cluster.further.map((name) => option(name, name)),
+  );
+}
+
+function drawError() {
+  const isMissing = lastError.kind === "missing";
+  const message = isMissing ? lastError.message.split("; `")[0] : lastError.message; // The rest is a command-line hint.
+  const back = isMissing && h("a", { href: routeUrl([route.path[0]]) }, `All ${route.path[0]}`);
+  const retryHint = TRANSIENT_ERRORS.includes(lastError.kind) && " This page retries every few seconds.";
+  return empty(
+    ERROR_TITLES[lastError.kind] ?? ERROR_TITLES.bug,
+    formatMessage(message),
+    retryHint,
+    back && h("br"),
+    back,
+  );
+}
