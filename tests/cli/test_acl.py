@@ -101,12 +101,12 @@ def test_rights_that_mean_nothing_are_refused(run: Run) -> None:
         "--operation Read --cluster": "ResourceType CLUSTER only supports operations",
         "--consumer --topic orders": "With --consumer you must specify a --topic and a --group",
         "--producer --group reports": "With --producer you must specify a --topic",
-        "--producer --topic orders --operation Read": "say themselves what is allowed: leave out --operation",
+        "--producer --topic orders --operation Read": "determine the operations to allow; remove --operation",
         "--idempotent --topic orders": "The --idempotent option is only available if --producer is set",
-        "--topic orders --principal User:reader": "--principal is for --list, and not for --add",
+        "--topic orders --principal User:reader": "--principal applies only to --list, not to --add",
         "--topic orders --resource-pattern-type match": "is not valid when adding acls",
-        "--topic orders --allow-principal reader": "give User:reader",
-        "--topic orders --authorizer-properties zookeeper.connect=z": "ACLs are changed through a broker",
+        "--topic orders --allow-principal reader": "use User:reader",
+        "--topic orders --authorizer-properties zookeeper.connect=z": "ACLs are managed through a broker",
     }
     for words, said in refusals.items():
         done = run(*add, *words.split())
@@ -133,7 +133,7 @@ def test_the_script_reads_its_answer_from_a_pipe(run: Run) -> None:
     assert again.out.endswith("operation=READ, permissionType=ALLOW)) already exists.\n")
     remove = ["kafka-acls", "--remove", "--topic", "a", "--topic", "b"]
     asked = run(*remove)
-    assert (asked.code, "nobody has answered; add --force if so" in asked.err) == (1, True)
+    assert (asked.code, "no confirmation on standard input; add --force" in asked.err) == (1, True)
     assert (
         run(*remove, stdin=b"n\nY\n").out.count(
             "Are you sure you want to delete all ACLs for resource filter"

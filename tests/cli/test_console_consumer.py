@@ -109,10 +109,10 @@ def test_deserializers(name: str, data: bytes, shown: bytes) -> None:
 
 
 def test_a_deserializer_that_does_not_fit(run: Run, broker: Broker) -> None:
-    with pytest.raises(Failed, match="ListDeserializer: not served here; there are StringDeserializer,"):
+    with pytest.raises(Failed, match="ListDeserializer: not supported; use one of StringDeserializer,"):
         Formatter(PRINTED | {"key.deserializer": "ListDeserializer"}, to_terminal=False)
     broker.produce("orders", "text", struct.pack(">q", 8))
     consume = ["kafka-console-consumer", "--topic", "orders", "--from-beginning", "--max-messages", "2"]
     consume += ["--value-deserializer", "LongDeserializer"]
-    assert "a deserializer does not fit b'text'" in run(*consume).err
+    assert "cannot deserialize b'text'" in run(*consume).err
     assert run(*consume, "--skip-message-on-error").out == "8\n"

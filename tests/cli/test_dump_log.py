@@ -114,7 +114,7 @@ def test_what_stands_beside_a_segment(anywhere: Run, tmp_path: Path) -> None:
     assert checked.endswith(" passed sanity check.\n")
     (tmp_path / "x.index").write_bytes(b"")
     assert (
-        "the name of such a file is an offset"
+        "the file name must be an offset"
         in anywhere("kafka-dump-log", "--files", str(tmp_path / "x.index")).err
     )
 
@@ -154,8 +154,8 @@ def test_records_of_coordinators(anywhere: Run, tmp_path: Path) -> None:
     ]
     assert dumped(numbers, *classes) == ["| key: 5 payload: 6"]
     refusals = {
-        ("--value-decoder-class", "com.shop.Decoder"): "classes of Java are not loaded here",
-        ("--cluster-metadata-decoder",): "Kafka's own script reads this log",
+        ("--value-decoder-class", "com.shop.Decoder"): "Java classes cannot be loaded",
+        ("--cluster-metadata-decoder",): "use Kafka's own script to read one",
     }
     for options, said in refusals.items():
         done = anywhere("kafka-dump-log", "--files", str(path), *options)

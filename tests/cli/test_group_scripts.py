@@ -58,12 +58,12 @@ def test_one_active_group_does_not_hold_up_the_others(run: Run, broker: Broker) 
     [
         ("--list --state Lazy", "Invalid state list 'Lazy'. Valid states are: PreparingRebalance"),
         ("--list --type share", "Invalid types list 'share'. Valid types are: Consumer, Classic"),
-        ("--list --group readers", "--group is for"),
+        ("--list --group readers", "--group applies only to"),
         ("--describe --group readers --members --state", "takes at most one of these options"),
-        ("--delete --group readers --topic orders", "--topic is for"),
+        ("--delete --group readers --topic orders", "--topic applies only to"),
         (
             "--reset-offsets --group readers --topic orders --to-latest --execute --dry-run",
-            "exclude each other",
+            "mutually exclusive",
         ),
         (
             "--reset-offsets --group readers --to-latest --execute",
@@ -233,7 +233,7 @@ def test_delegation_tokens(anywhere: Run, tmp_path: Path) -> None:
         assert run("--renew", "--hmac", hmac, "--renew-time-period", "1000").out.startswith(
             "Completed renew operation."
         )
-        assert "this is no token's HMAC" in run("--renew", "--hmac", "x", "--renew-time-period", "1").err
+        assert "the value is not Base64" in run("--renew", "--hmac", "x", "--renew-time-period", "1").err
         assert "--expire needs --hmac TEXT and --expiry-time-period MS" in run("--expire", "--hmac", hmac).err
         assert run("--expire", "--hmac", hmac, "--expiry-time-period", "-1").code == 0
         assert len(table(run("--describe"))) == 1

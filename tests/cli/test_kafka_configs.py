@@ -54,19 +54,22 @@ def test_loggers(run: Run) -> None:
         in run("kafka-configs", "--describe", "--broker-logger", "0").out
     )
     refused = run("kafka-configs", "--describe", "--entity-type", "broker-loggers")
-    assert "say of which broker" in refused.err
+    assert "needs a broker ID" in refused.err
 
 
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ("--describe --topic orders --add-config a=b", "--add-config is for --alter, and not for --describe"),
-        ("--alter --topic a --all --add-config a=b", "--all is for --describe"),
-        ("--describe --entity-type topics --topic orders", "--topic stands in place of --entity-type topics"),
-        ("--describe --entity-type topics --entity-default", "topics have no defaults here"),
-        ("--describe --entity-type users --entity-type users", "each --entity-type stands once"),
+        (
+            "--describe --topic orders --add-config a=b",
+            "--add-config applies only to --alter, not to --describe",
+        ),
+        ("--alter --topic a --all --add-config a=b", "--all applies only to --describe"),
+        ("--describe --entity-type topics --topic orders", "--topic is short for --entity-type topics"),
+        ("--describe --entity-type topics --entity-default", "topics have no default entity"),
+        ("--describe --entity-type users --entity-type users", "each --entity-type can be given once"),
         ("--alter --user a --add-config SCRAM-SHA-256=[password=x],producer_byte_rate=1", "use two commands"),
-        ("--alter --topic a --add-config a=b --add-config-file x", "stand in place of each other"),
+        ("--alter --topic a --add-config a=b --add-config-file x", "mutually exclusive"),
         ("--describe --topic a --bootstrap-controller x:1", "Brokers are asked"),
     ],
 )

@@ -59,13 +59,13 @@ def test_the_same_lines(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_options_that_are_not_served_are_refused(run: Run) -> None:
     run("topic", "create", "orders")
     mistakes = {
-        "kafka-console-consumer --topic orders --property print.colour=x": "--property print.colour: not served here",
+        "kafka-console-consumer --topic orders --property print.colour=x": "--property print.colour: not supported",
         "kafka-console-consumer --topic orders --offset 1": "--offset needs --partition N",
-        "kafka-configs --describe": "say of what: --entity-type TYPE",
+        "kafka-configs --describe": "no entity is selected; use --entity-type TYPE",
         "kafka-configs --alter --topic orders": "--alter needs --add-config",
-        "kafka-configs --alter --user a --topic orders --add-config x=1": "have no settings together",
-        "kafka-acls --add --topic orders": "say who: --allow-principal",
-        "kafka-acls --add --topic orders --allow-principal User:a --operation Reed": "give one of All, Read, Write",
+        "kafka-configs --alter --user a --topic orders --add-config x=1": "cannot be combined",
+        "kafka-acls --add --topic orders": "--add needs --allow-principal",
+        "kafka-acls --add --topic orders --allow-principal User:a --operation Reed": "use one of All, Read, Write",
         "kafka-consumer-groups --describe": "--describe needs --group NAME or --all-groups",
     }
     for words, said in mistakes.items():

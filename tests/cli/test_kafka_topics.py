@@ -83,11 +83,14 @@ def test_new_partitions_go_where_they_are_told(run: Run, broker: Broker) -> None
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ("--list --partitions 3", "--partitions is for --create and --alter, and not for --list."),
-        ("--describe --config a=b", "--config is for --create"),
-        ("--alter --topic a --partitions 3 --config a=b", "--config is for --create"),
-        ("--alter --topic a --partitions 3 --replication-factor 2", "--replication-factor is for --create"),
-        ("--create --topic a --topic b", "--topic is given twice"),
+        ("--list --partitions 3", "--partitions applies only to --create, --alter, not to --list."),
+        ("--describe --config a=b", "--config applies only to --create"),
+        ("--alter --topic a --partitions 3 --config a=b", "--config applies only to --create"),
+        (
+            "--alter --topic a --partitions 3 --replication-factor 2",
+            "--replication-factor applies only to --create",
+        ),
+        ("--create --topic a --topic b", "--topic can be given only once"),
         ("--create --topic a --partitions x", "'x' is not a valid integer"),
         ("--create --topic a --delete-config b", "kafka-configs"),
         ("--describe --if-exists", "--describe needs --topic"),

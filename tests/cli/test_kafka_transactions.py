@@ -63,7 +63,10 @@ def test_a_transaction_is_ended_by_its_id(run: Run, broker: Broker) -> None:
     assert states["till"] == "Ongoing"
     assert states["shop"] != "Ongoing"
     refused = run("kafka-transactions", "list", "--topic", "orders")
-    assert (refused.code, "--topic is for describe-producers and abort and find-hanging" in refused.err) == (
+    assert (
+        refused.code,
+        "--topic applies only to describe-producers, abort, find-hanging" in refused.err,
+    ) == (
         1,
         True,
     )

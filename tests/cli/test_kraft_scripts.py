@@ -55,7 +55,7 @@ def test_the_controller_leads(run: Run) -> None:
     told = run("kafka-metadata-quorum", "describe", "--status").out
     assert re.search(r"^LeaderId: +0$", told, re.MULTILINE)
     assert run("kafka-metadata-quorum", "describe", "--replication").code == 1
-    assert "pykbroker has no quorum" in run("kafka-metadata-quorum", "add-controller").err
+    assert "add-controller: not supported" in run("kafka-metadata-quorum", "add-controller").err
 
 
 def test_levels_of_features(run: Run) -> None:

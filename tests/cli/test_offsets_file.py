@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.kafka_scripts.reset_offsets import offsets_of
+from pykbroker.cli.kafka_scripts.reset_offsets import read_offsets
 from pykbroker.client.failure import Failed
 
 
 def read(tmp_path: Path, text: str, group: str = "g") -> object:
     (tmp_path / "o.csv").write_bytes(text.encode())
-    return offsets_of(str(tmp_path / "o.csv"), [group])
+    return read_offsets(str(tmp_path / "o.csv"), [group])
 
 
 @pytest.mark.parametrize(

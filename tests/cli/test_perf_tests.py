@@ -45,7 +45,7 @@ def test_what_was_written_is_read(anywhere: Run, run: Run, broker: Broker, tmp_p
         "1",
         "--hide-header",
     )
-    assert "1500 of 1501 messages came" in few.err
+    assert "Received only 1500 of 1501 messages" in few.err
     assert few.out.count("\n") == 1
 
 
@@ -56,7 +56,7 @@ def test_payloads(run: Run, broker: Broker, tmp_path: Path) -> None:
     run(*produce, "--payload-file", str(tmp_path / "payloads"), "--payload-delimiter", "ö")
     run(*produce, "--payload-monotonic")
     assert [record.value for record in broker.records("orders")] == [b"a", b"b", b"a", b"0", b"1", b"2"]
-    assert "give one of --record-size N" in run(*produce).err
+    assert "use exactly one of --record-size N" in run(*produce).err
     run(*produce, "--record-size", "900000")
     large = {record.value or b"" for record in broker.records("orders")[6:]}
     assert [len(value) for value in large] == [900_000] * 3, "each is another one"
@@ -71,7 +71,7 @@ def test_warmup_transactions_and_keys(run: Run, broker: Broker) -> None:
     assert [told[1] for line in results if (told := SENT.fullmatch(line + "\n"))] == ["300", "200"]
     records = broker.records("orders")
     assert [record.key for record in records[:4]] == [b"0", b"1", b"2", b"0"]
-    assert "go together" in run(*test, "--record-size", "1", "--key-distribution", "random").err
+    assert "must be given together" in run(*test, "--record-size", "1", "--key-distribution", "random").err
     assert run(*test, "--record-size", "1", "--producer-props", "acks=most").code == 2
 
 
@@ -82,7 +82,7 @@ def test_details_of_reading(run: Run, broker: Broker) -> None:
     assert heads.startswith("time, threadId, data.consumed.in.MB, ")
     assert re.match(r"\d\d:\d\d, 0, 0\.0000, ", rows[-1])
     assert rows[-1].split(", ")[4] == "2"
-    assert "EEE is not known here" in run(*test, "--date-format", "EEE").err
+    assert "EEE is not supported" in run(*test, "--date-format", "EEE").err
     assert "Exactly one of --include/--topic" in run(*test, "--include", "o.*").err
 
 

@@ -155,7 +155,7 @@ def test_a_plan_of_the_script(anywhere: Run, cluster: Cluster, tmp_path: Path) -
     assert "Reassignment of partition moving-0 is completed." in said
     (tmp_path / "plan.json").write_text("[]")
     assert (
-        'give something like {"version": 1, "partitions": [{"topic": "orders",'
+        'expected something like {"version": 1, "partitions": [{"topic": "orders",'
         in anywhere(*script, "--verify").err
     )
 

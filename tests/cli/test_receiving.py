@@ -205,9 +205,15 @@ def test_properties_that_say_two_things(run: Run, broker: Broker) -> None:
     broker.create_topic("orders")
     read = ["kafka-console-consumer", "--topic", "orders"]
     given = ["--consumer-property", "group.id=a", "--consumer-property", "auto.offset.reset=latest"]
-    assert "--group says b, and group.id says a" in run(*read, *given, "--group", "b").err
-    assert "--from-beginning and auto.offset.reset=latest" in run(*read, *given, "--from-beginning").err
-    assert "--partition needs --topic NAME, and no --group" in run(*read, *given, "--partition", "0").err
+    assert "--group b conflicts with group.id=a" in run(*read, *given, "--group", "b").err
+    assert (
+        "--from-beginning conflicts with auto.offset.reset=latest"
+        in run(*read, *given, "--from-beginning").err
+    )
+    assert (
+        "--partition needs --topic NAME, and cannot be combined with --group"
+        in run(*read, *given, "--partition", "0").err
+    )
 
 
 def test_what_is_printed(run: Run, broker: Broker) -> None:
@@ -218,7 +224,7 @@ def test_what_is_printed(run: Run, broker: Broker) -> None:
     assert run(*read, "--property", "print.value=false").out == ""
     assert run(*read, "--timeout-ms", "-1", "--enable-systest-events").out == "a\nshutdown_complete\n"
     assert run(*read, "--formatter", "org.apache.kafka.tools.consumer.LoggingMessageFormatter").out == "a\n"
-    assert "without Java there are only" in run(*read, "--formatter", "my.Formatter").err
+    assert "without Java, the only formatters are" in run(*read, "--formatter", "my.Formatter").err
 
 
 def test_what_kafka_keeps_in_its_own_topics(run: Run, broker: Broker) -> None:
@@ -262,6 +268,6 @@ def test_a_share_group(run: Run, broker: Broker) -> None:
     done = run(
         *read, "--max-messages", "3", "--value-deserializer", "LongDeserializer", "--reject-message-on-error"
     )
-    assert (done.out, "a deserializer does not fit b'text'" in done.err) == ("3\n4\n", True)
+    assert (done.out, "cannot deserialize b'text'" in done.err) == ("3\n4\n", True)
     assert run(*read, "--timeout-ms", "100").out == ""
-    assert "--reject and --release say two things" in run(*read, "--reject", "--release").err
+    assert "--reject conflicts with --release" in run(*read, "--reject", "--release").err

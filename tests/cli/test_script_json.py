@@ -36,12 +36,12 @@ def test_any_encoding(tmp_path: Path, encoding: str) -> None:
         (
             '{"partitions": [{"topic": "a", "partition": "1", "replicas": [1]}]}',
             1,
-            "'partition' is text (\"1\"), and has to be a whole number",
+            "'partition' is a string (\"1\"), but must be a whole number",
         ),
         (
             '{"partitions": [\n\n{"topic": "a", "partition": 1, "replicas": ["1"]}]}',
             3,
-            "'replicas' has text (\"1\"), and each has to be a whole number",
+            "'replicas' contains a string (\"1\"), but each element must be a whole number",
         ),
         ('{"partitions": [{"topic": null, "partition": 1, "replicas": [1]}]}', 1, "'topic' is null"),
         (
@@ -49,11 +49,11 @@ def test_any_encoding(tmp_path: Path, encoding: str) -> None:
             1,
             "'partition' is true or false",
         ),
-        ('{"partitions": [7]}', 1, "here is a whole number (7), and no object"),
-        ("[]", 1, "the list 'partitions' is missing; give something like"),
+        ('{"partitions": [7]}', 1, "the entry is a whole number (7), not an object"),
+        ("[]", 1, "the list 'partitions' is missing; expected something like"),
         ('{"partitions": {}}', 1, "the list 'partitions' is missing"),
         ("", 1, "it is empty"),
-        (f"{CURRENT}\n{PLAN}\n\n{PROPOSED}\n{PLAN}\n", 4, "this is all that --generate has printed"),
+        (f"{CURRENT}\n{PLAN}\n\n{PROPOSED}\n{PLAN}\n", 4, "this is the complete output of --generate"),
     ],
 )
 def test_a_mistake_has_its_line(tmp_path: Path, text: str, line: int, cause: str) -> None:
@@ -65,5 +65,5 @@ def test_a_mistake_has_its_line(tmp_path: Path, text: str, line: int, cause: str
 
 
 def test_another_version(tmp_path: Path) -> None:
-    with pytest.raises(Failed, match="version 2 is not known; give 1"):
+    with pytest.raises(Failed, match="version 2 is not supported; use 1"):
         read(tmp_path / "plan.json", '{"version": 2, "partitions": []}')

@@ -25,7 +25,7 @@ def test_get_offsets_ignores_spaces_around_separators(
 
 
 def test_space_between_two_numbers_is_rejected(run: Run) -> None:
-    assert "give numbers" in run("kafka-get-offsets", "--partitions", "0 1").err
+    assert "use numbers" in run("kafka-get-offsets", "--partitions", "0 1").err
 
 
 def test_replica_assignment_ignores_spaces(run: Run) -> None:

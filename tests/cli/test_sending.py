@@ -85,7 +85,7 @@ def test_options_of_the_producer(run: Run, broker: Broker) -> None:
     )
     assert (done.code, done.err.splitlines()) == (
         0,
-        ["--max-block-ms has no effect here: a line waits for as long as delivery.timeout.ms says"],
+        ["--max-block-ms has no effect here: delivery.timeout.ms limits how long a line waits"],
     )
     assert [record.value for record in broker.records("orders")] == [b"a", b"b"]
     done = run("kafka-console-producer", "--topic", "orders", "--request-required-acks", "most", stdin=b"a\n")

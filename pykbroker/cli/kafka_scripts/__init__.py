@@ -1,1 +1,5 @@
-"""Commands in place of Kafka's scripts: `kafka_topics.py` takes the options of kafka-topics.sh, and prints its lines."""
+"""Stand-ins for Kafka's shell scripts. For example, kafka_topics.py has the options and the output of kafka-topics.sh.
+
+Every module named kafka_* is a command (commands.py). Other programs parse the output, so text that imitates Kafka's
+must not change.
+"""

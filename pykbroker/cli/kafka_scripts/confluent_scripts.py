@@ -1,4 +1,4 @@
-"""Confluent's console scripts, which are Kafka's with another default for --line-reader or --formatter."""
+"""Confluent's console producers and consumers, which are Kafka's with another default --line-reader or --formatter."""
 
 from __future__ import annotations
 

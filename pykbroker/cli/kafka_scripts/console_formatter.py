@@ -1,6 +1,6 @@
-"""How `pykbroker kafka-console-consumer` prints a record: as Kafka's DefaultMessageFormatter does, with its properties.
+"""The record formatter of the console consumers. Kafka counterpart: DefaultMessageFormatter.
 
-A value goes out as its bytes are, as scripts expect it; but to a terminal as text that commands nothing.
+Keys and values are written as raw bytes, except on a terminal, where control characters are escaped.
 """
 
 from __future__ import annotations
@@ -33,19 +33,18 @@ PRINTED = {
     "key.deserializer": "",
     "value.deserializer": "",
     "headers.deserializer": "",
-    "header.deserializer": "",  # as the help of Kafka's script has it
+    "header.deserializer": "",  # The help of Kafka's script uses this spelling.
 }
-"""Properties of the formatter, with their defaults."""
 
-Reads = Callable[[bytes], bytes]
-
-
-def number(form: str) -> Reads:
-    return lambda data: java_number(struct.unpack(form, data)[0]).encode()
+Deserialize = Callable[[bytes], bytes]
 
 
-def single(data: bytes) -> bytes:
-    """A float of 32 bits, with as many digits as tell it from all others."""
+def number_deserializer(struct_format: str) -> Deserialize:
+    return lambda data: java_number(struct.unpack(struct_format, data)[0]).encode()
+
+
+def deserialize_float(data: bytes) -> bytes:
+    """Format a 32-bit float with the fewest digits that identify it, as Java does."""
     (exact,) = struct.unpack(">f", data)
     texts = (f"{exact:.{digits}g}" for digits in range(1, 10))
     return java_number(
@@ -53,89 +52,91 @@ def single(data: bytes) -> bytes:
     ).encode()
 
 
-DESERIALIZERS: dict[str, Reads] = {
+DESERIALIZERS: dict[str, Deserialize] = {
     "": bytes,
     "StringDeserializer": bytes,
     "ByteArrayDeserializer": bytes,
     "BytesDeserializer": bytes,
     "ByteBufferDeserializer": bytes,
-    "ShortDeserializer": number(">h"),
-    "IntegerDeserializer": number(">i"),
-    "LongDeserializer": number(">q"),
-    "FloatDeserializer": single,
-    "DoubleDeserializer": number(">d"),
+    "ShortDeserializer": number_deserializer(">h"),
+    "IntegerDeserializer": number_deserializer(">i"),
+    "LongDeserializer": number_deserializer(">q"),
+    "FloatDeserializer": deserialize_float,
+    "DoubleDeserializer": number_deserializer(">d"),
     "BooleanDeserializer": lambda data: b"true" if struct.unpack("?", data)[0] else b"false",
     "UUIDDeserializer": lambda data: str(uuid.UUID(data.decode())).encode(),
     "VoidDeserializer": lambda _: b"null",
 }
-"""By the name of the class in Java, without its package."""
+"""The supported deserializers, by their unqualified Java class name."""
 
 
 class Formatter:
-    """printed: PRINTED, with what was given."""
+    """Formats records according to `properties`, which must have every key of DEFAULT_PROPERTIES."""
 
-    def __init__(self, printed: Mapping[str, str], to_terminal: bool) -> None:
+    def __init__(self, properties: Mapping[str, str], to_terminal: bool) -> None:
         parts: dict[str, Callable[[Received], bytes]] = {
-            "print.timestamp": time_of,
-            "print.partition": lambda found: b"Partition:%d" % found.partition,
-            "print.offset": lambda found: b"Offset:%d" % found.offset,
-            "print.delivery": lambda found: b"Delivery:%b" % number_or_word(found.deliveries),
-            "print.epoch": lambda found: b"Epoch:%b" % number_or_word(found.leader_epoch),
+            "print.timestamp": format_timestamp,
+            "print.partition": lambda record: b"Partition:%d" % record.partition,
+            "print.offset": lambda record: b"Offset:%d" % record.offset,
+            "print.delivery": lambda record: b"Delivery:%b" % format_optional(record.deliveries),
+            "print.epoch": lambda record: b"Epoch:%b" % format_optional(record.leader_epoch),
             "print.headers": self._headers,
             "print.key": self._key_text,
             "print.value": self._value_text,
         }
-        self._parts = [part for name, part in parts.items() if said_yes(name, printed[name])]
+        self._parts = [part for name, part in parts.items() if said_yes(name, properties[name])]
         self._to_terminal = to_terminal
-        self._null = printed["null.literal"].encode()
-        self._between, self._behind, self._between_headers = (
-            printed[name].encode() for name in ("key.separator", "line.separator", "headers.separator")
+        self._null = properties["null.literal"].encode()
+        self._key_separator, self._line_separator, self._headers_separator = (
+            properties[name].encode() for name in ("key.separator", "line.separator", "headers.separator")
         )
-        headers = printed["headers.deserializer"] or printed["header.deserializer"]
-        self._key, self._value = (deserializer(printed[f"{part}.deserializer"]) for part in ("key", "value"))
+        headers = properties["headers.deserializer"] or properties["header.deserializer"]
+        self._key, self._value = (
+            deserializer(properties[f"{part}.deserializer"]) for part in ("key", "value")
+        )
         self._header = deserializer(headers)
 
-    def line_of(self, found: Received) -> bytes:
-        """Raises: Failed, where a deserializer does not fit."""
-        parts = [part(found) for part in self._parts]
-        return self._between.join(parts) + self._behind if parts else b""
+    def line_of(self, record: Received) -> bytes:
+        """Return a record's line. Raise `Failed` if a deserializer rejects the record."""
+        parts = [part(record) for part in self._parts]
+        return self._key_separator.join(parts) + self._line_separator if parts else b""
 
-    def _key_text(self, found: Received) -> bytes:
-        return self._text(self._key, found.key)
+    def _key_text(self, record: Received) -> bytes:
+        return self._text(self._key, record.key)
 
-    def _value_text(self, found: Received) -> bytes:
-        return self._text(self._value, found.value)
+    def _value_text(self, record: Received) -> bytes:
+        return self._text(self._value, record.value)
 
-    def _headers(self, found: Received) -> bytes:
+    def _headers(self, record: Received) -> bytes:
         headers = [
             self._text(bytes, key.encode()) + b":" + self._text(self._header, value)
-            for key, value in found.headers
+            for key, value in record.headers
         ]
-        return self._between_headers.join(headers) or b"NO_HEADERS"
+        return self._headers_separator.join(headers) or b"NO_HEADERS"
 
-    def _text(self, reads: Reads, data: bytes | None) -> bytes:
+    def _text(self, deserialize: Deserialize, data: bytes | None) -> bytes:
         if data is None:
             return self._null
         try:
-            data = reads(data)
+            data = deserialize(data)
         except (struct.error, ValueError) as error:
-            raise Failed(f"a deserializer does not fit {data[:20]!r}: {error}") from None
+            raise Failed(f"cannot deserialize {data[:20]!r}: {error}") from None
         if self._to_terminal:
             return in_lines(text_of_bytes(data)).encode("utf-8", "backslashreplace")
         return data
 
 
-def time_of(found: Received) -> bytes:
-    kind = b"LogAppendTime" if found.is_append_time else b"CreateTime"
-    return b"%b:%d" % (kind, found.timestamp) if found.timestamp >= 0 else b"NO_TIMESTAMP"
+def format_timestamp(record: Received) -> bytes:
+    kind = b"LogAppendTime" if record.is_append_time else b"CreateTime"
+    return b"%b:%d" % (kind, record.timestamp) if record.timestamp >= 0 else b"NO_TIMESTAMP"
 
 
-def number_or_word(number: int | None) -> bytes:
+def format_optional(number: int | None) -> bytes:
     return b"NOT_PRESENT" if number is None else b"%d" % number
 
 
-def deserializer(name: str) -> Reads:
-    found = DESERIALIZERS.get(name.rpartition(".")[2])
-    if found is None:
-        raise Failed(f"{name}: not served here; there are {', '.join(filter(None, DESERIALIZERS))}")
-    return found
+def deserializer(name: str) -> Deserialize:
+    deserialize = DESERIALIZERS.get(name.rpartition(".")[2])
+    if deserialize is None:
+        raise Failed(f"{name}: not supported; use one of {', '.join(filter(None, DESERIALIZERS))}")
+    return deserialize

@@ -1,14 +1,14 @@
-"""What kafka-consumer-groups, kafka-share-groups and kafka-streams-groups have in common."""
+"""The shared implementation of kafka-consumer-groups, kafka-share-groups and kafka-streams-groups."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 from pykbroker.cli.asking import Cluster
+from pykbroker.cli.kafka_scripts.group_options import Columns, ForTopics, Given, Kind
 from pykbroker.cli.kafka_scripts.reset_offsets import check_reset, reset_offsets
 from pykbroker.cli.kafka_scripts.script import WIDTH, cell_of, java_error, print_rows, told_as
-from pykbroker.cli.options import Options, flag, option
 from pykbroker.cli.tables import say_lines
 from pykbroker.client import Place
 from pykbroker.client.failure import Failed, note
@@ -19,149 +19,96 @@ if TYPE_CHECKING:
     from pykbroker.client.group_descriptions import ListedGroup
     from pykbroker.client.group_requests import Group
 
-Columns = Mapping[str, Callable[[Any, Any], object]]
-"""Head -> what stands there, of a group and of a partition or a member."""
-
 INSTANCE = "GROUP-INSTANCE-ID"
-"""A column that is left out where no member has one."""
+"""This column is omitted if no member is static."""
 
 ACTIONS = {
-    "list": "List groups.",
-    "describe": "Show offsets, members or the state of groups.",
-    "delete": "Delete groups. It does not ask.",
-    "delete-offsets": "Forget what a group has consumed of topics.",
-    "reset-offsets": "Have groups go on at another place.",
+    "list": "List the groups.",
+    "describe": "Show the offsets, the members or the state of groups.",
+    "delete": "Delete groups, without confirmation.",
+    "delete-offsets": "Delete a group's offsets for some topics.",
+    "reset-offsets": "Reset the offsets of inactive groups.",
 }
 TYPES = ("Consumer", "Classic")
-
-
-class Kind(NamedTuple):
-    """Which groups a script is about. noun: how it names them. states: those that they can have. protocol_types: theirs.
-
-    offsets, members: what it tells of them; more: heads that are there with --verbose alone. assignor, epoch: heads with
-    --state; no assignor: there is no such column. is_newer: a reset needs --dry-run where it is not to be done.
-    """
-
-    noun: str
-    states: Sequence[str]
-    protocol_types: Sequence[str]
-    offsets: Columns
-    members: Columns
-    more: Container[str]
-    assignor: str = ""
-    epoch: str = "TARGET-ASSIGNMENT-EPOCH"
-    is_newer: bool = True
-
-
-class Given(Options):
-    """The options that all three scripts have."""
-
-    groups: tuple[str, ...] = option("--group NAME", only_for="describe delete delete-offsets reset-offsets")
-    all_groups: bool = flag()
-    offsets: bool = flag("With --describe: what was consumed. This is the default.", only_for="describe")
-    members: bool = flag("With --describe: who is in the group.", only_for="describe")
-    state: str | None = option(
-        "[STATE,...]", "With --describe and --list: the state.", alone="", only_for="describe list"
-    )
-    verbose: bool = flag("With --describe: more of it.", only_for="describe")
-    to_earliest: bool = flag()
-    to_latest: bool = flag()
-    to_current: bool = flag()
-    to_offset: int | None = option("N", least=0)
-    to_datetime: str | None = option("TIME", "2026-12-20T08:00:00.000, in UTC unless it names a zone.")
-    from_file: str | None = option("FILE", "CSV, as --export prints it.")
-    execute: bool = flag("Reset them.")
-    dry_run: bool = flag("Only show what would change.")
-    export: bool = flag("Print a reset as CSV.")
-    timeout: int | None = option("MS", hidden=True)
-
-
-class ForTopics(Given):
-    """And those of the scripts whose groups have made no topics."""
-
-    topics: tuple[str, ...] = option(
-        "--topic NAME[:N,...]", "May be repeated.", only_for="delete-offsets reset-offsets"
-    )
-    all_topics: bool
 
 
 def run(
     cluster: Cluster,
     kind: Kind,
     action: str,
-    given: ForTopics,
+    opts: ForTopics,
     delete_offsets: Callable[[Cluster, str, Sequence[str]], int],
 ) -> int:
-    """What the scripts do whose groups have made no topics. The exit code."""
-    groups, topics = given.groups, given.topics
+    """Run an action of kafka-consumer-groups or kafka-share-groups, and return the exit code."""
+    groups, topics = opts.groups, opts.topics
     if action == "list":
-        print_groups(cluster, kind, given)
+        print_groups(cluster, kind, opts)
         return 0
-    check_groups(action, given)
+    check_groups(action, opts)
     if action == "delete-offsets" and (len(groups) != 1 or not topics):
-        raise Failed("--delete-offsets takes one --group, and --topic")
+        raise Failed("--delete-offsets needs exactly one --group, and --topic")
     if action == "reset-offsets":
-        check_reset(kind, given, {"--all-topics": given.all_topics, "--topic": topics})
+        check_reset(kind, opts, {"--all-topics": opts.all_topics, "--topic": topics})
     with told_as("\nError: ") as outcome:
-        names = chosen_groups(cluster, kind, given)
+        names = chosen_groups(cluster, kind, opts)
         if action == "describe":
-            describe_groups(cluster, kind, names, given)
+            describe_groups(cluster, kind, names, opts)
         elif action == "delete":
             delete_groups(cluster, kind, names)
         elif action == "delete-offsets":
             return delete_offsets(cluster, groups[0], topics)
         else:
-            return reset_offsets(cluster, kind, names, given, topics)
+            return reset_offsets(cluster, kind, names, opts, topics)
     return outcome.exit_code
 
 
-# --- which groups -----------------------------------------------------------------------------------------------------
+# --- Selecting groups -------------------------------------------------------------------------------------------------
 
 
-def of_kind(cluster: Cluster, kind: Kind) -> list[ListedGroup]:
+def list_groups_of_kind(cluster: Cluster, kind: Kind) -> list[ListedGroup]:
     from pykbroker.client.group_descriptions import all_groups
 
     return [row for row in all_groups(cluster) if row.protocol_type in kind.protocol_types]
 
 
-def chosen_groups(cluster: Cluster, kind: Kind, given: Given) -> dict[str, int]:
-    """Names, with their coordinators."""
-    if given.all_groups:
-        return {row.name: row.coordinator for row in of_kind(cluster, kind)}
-    return {name: cluster.coordinator(name) for name in given.groups}
+def chosen_groups(cluster: Cluster, kind: Kind, opts: Given) -> dict[str, int]:
+    """Return the selected group names with their coordinators."""
+    if opts.all_groups:
+        return {row.name: row.coordinator for row in list_groups_of_kind(cluster, kind)}
+    return {name: cluster.coordinator(name) for name in opts.groups}
 
 
 def described_groups(cluster: Cluster, kind: Kind, names: Mapping[str, int]) -> list[Group]:
-    """Tells who has no members."""
+    """Describe the groups, and warn about those that are empty or rebalancing."""
     from pykbroker.client.group_descriptions import groups_if_any
 
-    found = groups_if_any(cluster, names)
+    groups = groups_if_any(cluster, names)
     for name in names:
-        if name not in found or found[name].protocol_type not in kind.protocol_types:
+        if name not in groups or groups[name].protocol_type not in kind.protocol_types:
             raise Failed(f"{kind.noun} group '{name}' does not exist.")
-        if not found[name].members:
+        if not groups[name].members:
             note(f"\n{kind.noun} group '{name}' has no active members.")
-        elif found[name].state != "Stable":
+        elif groups[name].state != "Stable":
             note(f"\nWarning: {kind.noun} group '{name}' is rebalancing.")
-    return [found[name] for name in sorted(names)]
+    return [groups[name] for name in sorted(names)]
 
 
-def words_of(said: str, known: Sequence[str], what: str) -> set[str]:
-    """The words of a list, in small letters; all if there are none."""
-    words = {word.strip().lower() for word in said.split(",")} - {""}
+def parse_filter(text: str, known: Sequence[str], what: str) -> set[str]:
+    """Parse a comma-separated filter into lower-case words. An empty filter selects all known words."""
+    words = {word.strip().lower() for word in text.split(",")} - {""}
     if not words <= {word.lower() for word in known}:
-        raise Failed(f"Invalid {what} list '{said}'. Valid {what.removesuffix('s')}s are: {', '.join(known)}")
+        raise Failed(f"Invalid {what} list '{text}'. Valid {what.removesuffix('s')}s are: {', '.join(known)}")
     return words or {word.lower() for word in known}
 
 
-def print_groups(cluster: Cluster, kind: Kind, given: Given) -> None:
-    """Names alone; or with states and types. "": any of these, or else a list."""
-    state, type_ = given.state, getattr(given, "type_", None)
-    states = words_of(state or "", kind.states, "state")
-    types = words_of(type_ or "", TYPES, "types")
+def print_groups(cluster: Cluster, kind: Kind, opts: Given) -> None:
+    """List the groups. --state and --type each add a column, and filter by their value if they have one."""
+    state, type_ = opts.state, getattr(opts, "type_", None)
+    states = parse_filter(state or "", kind.states, "state")
+    types = parse_filter(type_ or "", TYPES, "types")
     rows = [
         row
-        for row in of_kind(cluster, kind)
+        for row in list_groups_of_kind(cluster, kind)
         if (not state or row.state.lower() in states) and (not type_ or row.type in types)
     ]
     columns = {"GROUP": [row.name for row in rows]}
@@ -173,52 +120,54 @@ def print_groups(cluster: Cluster, kind: Kind, given: Given) -> None:
         say_lines("\n".join(columns["GROUP"]))
         return
     width = max([WIDTH, *map(len, columns["GROUP"])]) + 10
-    for name, *cells in zip(*([head, *column] for head, column in columns.items()), strict=True):
+    for name, *cells in zip(*([heading, *column] for heading, column in columns.items()), strict=True):
         say_lines(" ".join([name.ljust(width), *(cell.ljust(20) for cell in cells)]))
 
 
-def check_groups(action: str, given: Given) -> None:
-    if not given.groups and not given.all_groups:
+def check_groups(action: str, opts: Given) -> None:
+    if not opts.groups and not opts.all_groups:
         raise Failed(f"--{action} needs --group NAME or --all-groups")
-    if given.groups and given.all_groups:
-        raise Failed("--group and --all-groups exclude each other")
-    if sum([given.members, given.offsets, given.state is not None]) > 1:
+    if opts.groups and opts.all_groups:
+        raise Failed("--group and --all-groups are mutually exclusive")
+    if sum([opts.members, opts.offsets, opts.state is not None]) > 1:
         raise Failed("--describe takes at most one of these options: --members, --offsets, --state")
-    if given.state:
+    if opts.state:
         raise Failed("--describe takes no value for --state")
 
 
-def partitions_in_words(places: Iterable[Place]) -> str:
-    """orders:0,1;payments:0"""
+def partitions_in_words(partitions: Iterable[Place]) -> str:
+    """Format partitions as `orders:0,1;payments:0`."""
     from pykbroker.client.topic_lookup import of_topics
 
-    return ";".join(f"{topic}:{','.join(map(str, numbers))}" for topic, numbers in of_topics(places).items())
+    return ";".join(
+        f"{topic}:{','.join(map(str, numbers))}" for topic, numbers in of_topics(partitions).items()
+    )
 
 
 # --- describe ---------------------------------------------------------------------------------------------------------
 
 
-def describe_groups(cluster: Cluster, kind: Kind, names: Mapping[str, int], given: Given) -> None:
+def describe_groups(cluster: Cluster, kind: Kind, names: Mapping[str, int], opts: Given) -> None:
     from pykbroker.client.group_offsets import NOWHERE, GroupProgress, progress_of
 
     groups = described_groups(cluster, kind, names)
-    if given.state is not None:
-        print_states(cluster, kind, groups, given.verbose)
+    if opts.state is not None:
+        print_states(cluster, kind, groups, opts.verbose)
         return
-    partitions = {} if given.members else progress_of(cluster, groups)
+    partitions = {} if opts.members else progress_of(cluster, groups)
     for group in groups:
-        rows: Sequence[Any] = group.members if given.members else partitions[group.name]
-        if not given.members and not kind.is_newer:
+        rows: Sequence[Any] = group.members if opts.members else partitions[group.name]
+        if not opts.members and not kind.is_newer:
             rows = [each for each in rows if each.committed is not None or each.members]
             rows += [
                 GroupProgress(NOWHERE, None, None, None, [each]) for each in group.members if not each.places
             ]
-        if rows or given.members != kind.is_newer:
-            print_columns(kind.members if given.members else kind.offsets, kind, group, rows, given.verbose)
+        if rows or opts.members != kind.is_newer:
+            print_columns(kind.members if opts.members else kind.offsets, kind, group, rows, opts.verbose)
 
 
 def print_columns(columns: Columns, kind: Kind, group: Group, rows: Sequence[Any], verbose: bool) -> None:
-    shown = {head: cell for head, cell in columns.items() if verbose or head not in kind.more}
+    shown = {heading: cell for heading, cell in columns.items() if verbose or heading not in kind.more}
     if not any(getattr(each, "instance_id", None) for each in rows):
         shown.pop(INSTANCE, None)
     lines = [[group.name, *(cell(group, each) for cell in shown.values())] for each in rows]
@@ -234,8 +183,9 @@ def print_states(cluster: Cluster, kind: Kind, groups: Sequence[Group], verbose:
             "COORDINATOR (ID)": f"{host}:{port}  ({group.coordinator})",
         }
         if kind.assignor:
-            nothing = " " if group_epoch is None and not verbose else None  # of a classic group
-            row[kind.assignor] = group.assignor or nothing
+            # Kafka leaves this cell blank for a classic group.
+            placeholder = " " if group_epoch is None and not verbose else None
+            row[kind.assignor] = group.assignor or placeholder
         row["STATE"] = group.state
         row |= {"GROUP-EPOCH": group_epoch, kind.epoch: epoch} if verbose else {}
         row["#MEMBERS"] = len(group.members)
@@ -246,11 +196,13 @@ def print_states(cluster: Cluster, kind: Kind, groups: Sequence[Group], verbose:
 
 
 def delete_groups(cluster: Cluster, kind: Kind, names: Iterable[str]) -> None:
-    """Raises: Failed, if only one of them is not deleted."""
+    """Delete the groups, and raise `Failed` if any deletion fails."""
     from pykbroker.client.group_descriptions import all_groups, delete_group
 
     noun = kind.noun.lower()
-    others = {row.name for row in all_groups(cluster)} - {row.name for row in of_kind(cluster, kind)}
+    others = {row.name for row in all_groups(cluster)} - {
+        row.name for row in list_groups_of_kind(cluster, kind)
+    }
     outcome = {
         name: ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group '{name}' is not a {noun} group.")
         if name in others
@@ -259,29 +211,33 @@ def delete_groups(cluster: Cluster, kind: Kind, names: Iterable[str]) -> None:
     }
     failures = {name: java_error(error.code, error.message) for name, error in outcome.items() if error}
     done = [name for name in outcome if name not in failures]
-    told = ", ".join(f"'{name}'" for name in done)
+    deleted = ", ".join(f"'{name}'" for name in done)
     if failures:
         lines = "".join(
-            f"\n* Group '{name}' could not be deleted due to: {said}" for name, said in failures.items()
+            f"\n* Group '{name}' could not be deleted due to: {reason}" for name, reason in failures.items()
         )
-        also = f"\n\nThese {noun} groups were deleted successfully: {told}" if done else ""
-        raise Failed(f"Deletion of some {noun} groups failed:{lines}{also}")
-    say_lines(f"Deletion of requested {noun} groups ({told}) was successful.")
+        successes = f"\n\nThese {noun} groups were deleted successfully: {deleted}" if done else ""
+        raise Failed(f"Deletion of some {noun} groups failed:{lines}{successes}")
+    say_lines(f"Deletion of requested {noun} groups ({deleted}) was successful.")
 
 
 def delete_committed(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
-    """The exit code."""
+    """Delete a group's committed offsets, print the result per partition, and return the exit code."""
     from pykbroker.client.group_offsets import delete_offsets
     from pykbroker.client.offset_reset import places_named
     from pykbroker.client.topic_lookup import all_topics
 
-    there = {topic.name: {each.partition_index for each in topic.partitions} for topic in all_topics(cluster)}
-    wanted = places_named(topics)
-    places = [(topic, number) for topic in wanted for number in wanted[topic] or there.get(topic, set())]
-    error, errors = delete_offsets(cluster, name, places)
+    existing = {
+        topic.name: {each.partition_index for each in topic.partitions} for topic in all_topics(cluster)
+    }
+    requested = places_named(topics)
+    partitions = [
+        (topic, number) for topic in requested for number in requested[topic] or existing.get(topic, set())
+    ]
+    error, errors = delete_offsets(cluster, name, partitions)
     if error == ErrorCode.NON_EMPTY_GROUP:
-        said = f"Deleting offsets of a consumer group '{name}' is forbidden if the group is not empty."
-        say_lines(f"\nError: {said}")
+        message = f"Deleting offsets of a consumer group '{name}' is forbidden if the group is not empty."
+        say_lines(f"\nError: {message}")
     elif error:
         say_lines(f"\nError: {java_error(error)}")
     elif any(errors.values()):
@@ -290,10 +246,10 @@ def delete_committed(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
         say_lines(f"Request succeed for deleting offsets with topic {', '.join(topics)} group {name}")
     rows = [
         [topic, "Not Provided", f"Error: {java_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)}"]
-        for topic in wanted
-        if not wanted[topic] and topic not in there
+        for topic in requested
+        if not requested[topic] and topic not in existing
     ]
-    for topic, number in sorted(places):
+    for topic, number in sorted(partitions):
         code = error or errors.get((topic, number), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         rows.append([topic, cell_of(number), f"Error: {java_error(code)}" if code else "Successful"])
     print_rows(["TOPIC", "PARTITION", "STATUS"], rows)

@@ -18,19 +18,25 @@ from pykbroker.core.security.operations import AclOperation as Operation
 if TYPE_CHECKING:
     from pykbroker.core.security.acls import Entry, Filter, Pattern
 
-FORMS = {"any": 1, "match": 2, "literal": 3, "prefixed": 4}
-NO_ZOOKEEPER = (
-    "ACLs are changed through a broker: leave this out, and say where one is with --bootstrap-server"
-)
+PATTERN_TYPES = {"any": 1, "match": 2, "literal": 3, "prefixed": 4}
+NO_ZOOKEEPER = "ACLs are managed through a broker; remove this option and use --bootstrap-server"
 
 
-class Who(Options):
-    """May do something, or not, and from where."""
+class PrincipalOptions(Options):
+    """The principals and hosts to allow or deny."""
 
-    allowed: tuple[str, ...] = option("--allow-principal User:NAME", only_for="add remove")
-    denied: tuple[str, ...] = option("--deny-principal User:NAME", only_for="add remove")
-    allowed_hosts: tuple[str, ...] = option("--allow-host ADDRESS", only_for="add remove")
-    denied_hosts: tuple[str, ...] = option("--deny-host ADDRESS", only_for="add remove")
+    allowed: tuple[str, ...] = option(
+        "--allow-principal User:NAME", "A principal to allow.", only_for="add remove"
+    )
+    denied: tuple[str, ...] = option(
+        "--deny-principal User:NAME", "A principal to deny.", only_for="add remove"
+    )
+    allowed_hosts: tuple[str, ...] = option(
+        "--allow-host ADDRESS", "Allow only from this IP address. [any]", only_for="add remove"
+    )
+    denied_hosts: tuple[str, ...] = option(
+        "--deny-host ADDRESS", "Deny only from this IP address. [any]", only_for="add remove"
+    )
 
 
 @script(
@@ -49,23 +55,32 @@ def kafka_acls(
     users: tuple[str, ...] = option("--user-principal KIND:NAME"),
     of_cluster: bool = flag(words="--cluster"),
     form: str = option(
-        "--resource-pattern-type", usual="literal", type=click.Choice(list(FORMS), case_sensitive=False)
+        "--resource-pattern-type",
+        usual="literal",
+        type=click.Choice(list(PATTERN_TYPES), case_sensitive=False),
     ),
-    who: Who = options(Who),
-    principals: tuple[str, ...] = option("--principal User:NAME", "Only of these.", only_for="list"),
+    principal_options: PrincipalOptions = options(PrincipalOptions),
+    principals: tuple[str, ...] = option(
+        "--principal User:NAME", "List only this principal's ACLs.", only_for="list"
+    ),
     operations: tuple[str, ...] = option("--operation NAME", "Read, Write, DescribeConfigs ... [All]"),
-    producer: bool = flag("What a producer needs.", only_for="add remove"),
-    consumer: bool = flag("What a consumer needs.", only_for="add remove"),
-    idempotent: bool = flag("With --producer: that its records are written once."),
-    force: bool = flag("Do not ask."),
+    producer: bool = flag("The operations that a producer needs.", only_for="add remove"),
+    consumer: bool = flag("The operations that a consumer needs.", only_for="add remove"),
+    idempotent: bool = flag("With --producer: also IdempotentWrite on the cluster."),
+    force: bool = flag("Do not ask for confirmation."),
     cluster: Cluster = brokers("--bootstrap-controller"),
 ) -> None:
+    """List, add and remove ACLs."""
     from pykbroker.client.acl_requests import CLUSTER_NAME
     from pykbroker.core.security.acls import ANY, Filter, Pattern
 
-    more = {"--operation": operations, "--deny-principal": who.denied, "--deny-host": who.denied_hosts}
-    if (producer or consumer) and (extra := [name for name, given in more.items() if given]):
-        raise Failed(f"--producer and --consumer say themselves what is allowed: leave out {extra[0]}")
+    conflicting = {
+        "--operation": operations,
+        "--deny-principal": principal_options.denied,
+        "--deny-host": principal_options.denied_hosts,
+    }
+    if (producer or consumer) and (extra := [name for name, given in conflicting.items() if given]):
+        raise Failed(f"--producer and --consumer determine the operations to allow; remove {extra[0]}")
     if producer and not topics:
         raise Failed("With --producer you must specify a --topic")
     if consumer and not (topics and groups):
@@ -74,7 +89,7 @@ def kafka_acls(
         raise Failed("With --consumer, no --cluster or --transactional-id should be specified")
     if idempotent and not producer:
         raise Failed("The --idempotent option is only available if --producer is set")
-    number = FORMS[form.lower()]
+    number = PATTERN_TYPES[form.lower()]
     names = {
         Kind.TOPIC: topics,
         Kind.GROUP: groups,
@@ -93,19 +108,19 @@ def kafka_acls(
             "You must provide at least one resource: --topic, --group, --transactional-id or --cluster"
         )
     roles = [role for role, is_given in (("producer", producer), ("consumer", consumer)) if is_given]
-    wanted = {
+    entries_by_pattern = {
         pattern: entries
         for pattern in patterns
-        if (entries := entries_for(pattern, roles, who, operations)) is not None
+        if (entries := entries_for(pattern, roles, principal_options, operations)) is not None
     }
     if action == "remove":
-        remove_acls(cluster, wanted, force)
-    elif number not in (FORMS["literal"], FORMS["prefixed"]):
+        remove_acls(cluster, entries_by_pattern, force)
+    elif number not in (PATTERN_TYPES["literal"], PATTERN_TYPES["prefixed"]):
         raise Failed(f"A '--resource-pattern-type' value of '{form}' is not valid when adding acls.")
-    elif not all(wanted.values()):
-        raise Failed("say who: --allow-principal User:NAME or --deny-principal User:NAME")
+    elif not all(entries_by_pattern.values()):
+        raise Failed("--add needs --allow-principal User:NAME or --deny-principal User:NAME")
     else:
-        add_acls(cluster, wanted)
+        add_acls(cluster, entries_by_pattern)
 
 
 def print_acls(cluster: Cluster, filters: Sequence[Filter], principals: Sequence[str]) -> None:
@@ -121,50 +136,55 @@ def print_acls(cluster: Cluster, filters: Sequence[Filter], principals: Sequence
             )
 
 
-def add_acls(cluster: Cluster, wanted: Mapping[Pattern, Sequence[Entry]]) -> None:
+def add_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[Entry]]) -> None:
     from pykbroker.client.acl_requests import Acl, acls_found, create_acls
     from pykbroker.core.security.acls import Filter
 
-    for pattern, entries in wanted.items():
-        there = {entry for _, entry in acls_found(cluster, Filter(*pattern))}
+    for pattern, entries in entries_by_pattern.items():
+        existing = {entry for _, entry in acls_found(cluster, Filter(*pattern))}
         for entry in entries:
-            if entry in there:
+            if entry in existing:
                 say_lines(f"Acl (pattern={pattern_text(pattern)}, entry={entry_text(entry)}) already exists.")
-        if fresh := [entry for entry in entries if entry not in there]:
-            create_acls(cluster, [Acl(pattern, entry) for entry in fresh])
-            print_entries(f"Adding ACLs for resource `{pattern_text(pattern)}`: ", fresh)
+        if new := [entry for entry in entries if entry not in existing]:
+            create_acls(cluster, [Acl(pattern, entry) for entry in new])
+            print_entries(f"Adding ACLs for resource `{pattern_text(pattern)}`: ", new)
 
 
-def remove_acls(cluster: Cluster, wanted: Mapping[Pattern, Sequence[Entry]], is_sure: bool) -> None:
-    """No entries stand for all of a pattern."""
+def remove_acls(cluster: Cluster, entries_by_pattern: Mapping[Pattern, Sequence[Entry]], force: bool) -> None:
+    """Remove the given entries. A pattern without entries loses all its ACLs."""
     from pykbroker.client.acl_requests import acls_found, delete_acls
     from pykbroker.core.security.acls import Filter
 
-    for pattern, entries in wanted.items():
+    for pattern, entries in entries_by_pattern.items():
         where = f"resource filter `{pattern_text(pattern)}`? (y/n)"
         filters = [Filter(*pattern)._replace(**entry._asdict()) for entry in entries]
-        if not is_sure:
+        if not force:
             if entries:
                 print_entries("Are you sure you want to remove ACLs: ", entries, f" from {where}")
             else:
                 say_lines(f"Are you sure you want to delete all ACLs for {where}")
-            if not is_answered_yes():
+            if not read_confirmation():
                 continue
-        doomed = {acl for each in filters or [Filter(*pattern)] for acl in acls_found(cluster, each)}
-        delete_acls(cluster, sorted(doomed))
+        matching = {acl for each in filters or [Filter(*pattern)] for acl in acls_found(cluster, each)}
+        delete_acls(cluster, sorted(matching))
 
 
-def is_answered_yes() -> bool:
-    """By whoever sits there, or by a pipe."""
+def read_confirmation() -> bool:
+    """Read a confirmation from standard input, which can be a terminal or a pipe."""
     sys.stdout.flush()
-    answer = sys.stdin.readline()
-    if not answer:
-        raise Failed("nobody has answered; add --force if so")
-    return answer.strip().lower() == "y"
+    reply = sys.stdin.readline()
+    if not reply:
+        raise Failed("no confirmation on standard input; add --force to skip it")
+    return reply.strip().lower() == "y"
 
 
-def entries_for(pattern: Pattern, roles: Sequence[str], who: Who, named: Sequence[str]) -> list[Entry] | None:
-    """What the options say of one resource; None: nothing. roles: producer, consumer. named: operations."""
+def entries_for(
+    pattern: Pattern,
+    roles: Sequence[str],
+    principal_options: PrincipalOptions,
+    operation_names: Sequence[str],
+) -> list[Entry] | None:
+    """Return a resource's entries, or None if the roles ("producer", "consumer") need none for its type."""
     from pykbroker.core.security.acls import ALL, ALLOW, DENY, EVERY_HOST, Entry
 
     needed = {
@@ -180,15 +200,15 @@ def entries_for(pattern: Pattern, roles: Sequence[str], who: Who, named: Sequenc
         if not operations:
             return None
     else:
-        operations = {operation_number(name) for name in named} or {ALL}
+        operations = {operation_number(name) for name in operation_names} or {ALL}
         if not operations <= {ALL, *MEANT[kind]}:
             known = ", ".join(["ALL", *(each.name for each in MEANT[kind])])
             raise Failed(f"ResourceType {kind.name} only supports operations [{known}]")
     return [
         Entry(":".join(principal_parts(principal)), host.strip(), operation, permission)
         for permission, principals, hosts in (
-            (ALLOW, who.allowed, who.allowed_hosts),
-            (DENY, who.denied, who.denied_hosts),
+            (ALLOW, principal_options.allowed, principal_options.allowed_hosts),
+            (DENY, principal_options.denied, principal_options.denied_hosts),
         )
         for principal in dict.fromkeys(principals)
         for host in dict.fromkeys(hosts or (EVERY_HOST,))
@@ -197,37 +217,37 @@ def entries_for(pattern: Pattern, roles: Sequence[str], who: Who, named: Sequenc
 
 
 def operation_number(operation: str) -> int:
-    """DescribeConfigs, as Kafka's script takes it, or DESCRIBE_CONFIGS."""
+    """Parse an operation such as DescribeConfigs or DESCRIBE_CONFIGS."""
     from pykbroker.client.acl_requests import OPERATIONS
 
     known = {word.replace("-", ""): number for word, number in OPERATIONS.items()}
-    found = known.get(operation.strip().lower().replace("_", ""))
-    if found is None:
+    code = known.get(operation.strip().lower().replace("_", ""))
+    if code is None:
         names = ", ".join(word.title().replace("-", "") for word in OPERATIONS)
-        raise Failed(f"--operation {operation}: give one of {names}")
-    return found
+        raise Failed(f"--operation {operation}: use one of {names}")
+    return code
 
 
-def print_entries(head: str, entries: Iterable[Entry], end: str = "") -> None:
-    say_lines("\n".join([head, *(f"\t{entry_text(entry)}" for entry in entries), end]))
+def print_entries(heading: str, entries: Iterable[Entry], end: str = "") -> None:
+    say_lines("\n".join([heading, *(f"\t{entry_text(entry)}" for entry in entries), end]))
 
 
 def pattern_text(pattern: Pattern) -> str:
     from pykbroker.client.acl_requests import KINDS
 
-    kind, form = shouted(KINDS, pattern.kind), shouted(FORMS, pattern.form)
+    kind, form = enum_name(KINDS, pattern.kind), enum_name(PATTERN_TYPES, pattern.form)
     return f"ResourcePattern(resourceType={kind}, name={pattern.name}, patternType={form})"
 
 
 def entry_text(entry: Entry) -> str:
     from pykbroker.client.acl_requests import OPERATIONS, PERMISSIONS
 
-    operation, permission = shouted(OPERATIONS, entry.operation), shouted(PERMISSIONS, entry.permission)
-    who = f"principal={entry.principal}, host={entry.host}"
-    return f"({who}, operation={operation}, permissionType={permission})"
+    operation, permission = enum_name(OPERATIONS, entry.operation), enum_name(PERMISSIONS, entry.permission)
+    subject = f"principal={entry.principal}, host={entry.host}"
+    return f"({subject}, operation={operation}, permissionType={permission})"
 
 
-def shouted(numbers: dict[str, int], number: int) -> str:
+def enum_name(numbers: dict[str, int], number: int) -> str:
     from pykbroker.client.acl_requests import word_for
 
     return word_for(numbers, number).upper().replace("-", "_")

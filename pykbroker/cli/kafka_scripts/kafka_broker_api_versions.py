@@ -12,7 +12,7 @@ Versions = tuple[int, int]
 
 @script("pykbroker kafka-broker-api-versions")
 def kafka_broker_api_versions(cluster: Cluster = CLUSTER) -> None:
-    """It tells which requests brokers serve, in which versions."""
+    """List the API versions that each broker supports."""
     tell_versions(cluster)
 
 
@@ -26,32 +26,40 @@ def tell_versions(cluster: Cluster) -> None:
         for key, (request, _) in apis().items()
     }
     for broker in sorted(cluster.metadata(MetadataRequest(topics=[])).brokers, key=lambda each: each.node_id):
-        answer = cluster.ask(ApiVersionsRequest(), broker.node_id, versions=(0, 2))
-        require_success(answer, f"broker {broker.node_id}")
-        served = {row.api_key: (row.min_version, row.max_version) for row in answer.api_keys}
-        where = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {java_text(broker.rack)} isFenced: false)"
-        say_lines(f"{where} -> (\n{api_lines(served, known)}\n)")
+        response = cluster.ask(ApiVersionsRequest(), broker.node_id, versions=(0, 2))
+        require_success(response, f"broker {broker.node_id}")
+        supported = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
+        heading = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {java_text(broker.rack)} isFenced: false)"
+        say_lines(f"{heading} -> (\n{api_lines(supported, known)}\n)")
 
 
-def api_lines(served: Mapping[int, Versions], known: Mapping[int, tuple[str, Versions]]) -> str:
-    """known: API key -> its name, and the versions that this program has."""
+def api_lines(supported: Mapping[int, Versions], known: Mapping[int, tuple[str, Versions]]) -> str:
+    """Format a broker's API versions. `known` has this program's name and versions for each API key."""
     lines = []
-    for key in sorted({*served, *known}):
-        name, own = known.get(key, ("UNKNOWN", None))
-        there = served.get(key)
-        said = "UNSUPPORTED" if there is None else span(there) + usable(there, own)
-        lines.append(f"\t{name}({key}): {said}")
+    for key in sorted({*supported, *known}):
+        name, client_range = known.get(key, ("UNKNOWN", None))
+        broker_range = supported.get(key)
+        text = (
+            "UNSUPPORTED"
+            if broker_range is None
+            else format_range(broker_range) + format_usable(broker_range, client_range)
+        )
+        lines.append(f"\t{name}({key}): {text}")
     return ",\n".join(lines)
 
 
-def span(versions: Versions) -> str:
+def format_range(versions: Versions) -> str:
     lowest, highest = versions
     return str(lowest) if lowest == highest else f"{lowest} to {highest}"
 
 
-def usable(there: Versions, own: Versions | None) -> str:
-    if own is None:
+def format_usable(broker_range: Versions, client_range: Versions | None) -> str:
+    if client_range is None:
         return ""
-    if there[1] < own[0]:
+    if broker_range[1] < client_range[0]:
         return " [unusable: node too old]"
-    return " [unusable: node too new]" if there[0] > own[1] else f" [usable: {min(there[1], own[1])}]"
+    return (
+        " [unusable: node too new]"
+        if broker_range[0] > client_range[1]
+        else f" [usable: {min(broker_range[1], client_range[1])}]"
+    )

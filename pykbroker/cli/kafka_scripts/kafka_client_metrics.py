@@ -13,23 +13,26 @@ from pykbroker.uuids import format_uuid
     "pykbroker kafka-client-metrics --alter --name all --metrics org.apache.kafka.producer. --interval 30000",
     "pykbroker kafka-client-metrics --describe",
     actions={
-        "alter": "Have clients tell of themselves.",
-        "delete": "Ask them no more.",
-        "describe": "Show what clients are asked.",
-        "list": "List the names alone.",
+        "alter": "Create or change a metrics subscription.",
+        "delete": "Delete a subscription.",
+        "describe": "Show the settings of subscriptions.",
+        "list": "List the subscriptions.",
     },
 )
 def kafka_client_metrics(
     action: str,
-    name: str | None = option("NAME", "Of what is asked together.", only_for="alter delete describe"),
-    generate_name: bool = flag("In place of --name.", only_for="alter"),
+    name: str | None = option("NAME", "The subscription.", only_for="alter delete describe"),
+    generate_name: bool = flag("Use a random name instead of --name.", only_for="alter"),
     interval: str | None = option(
-        "MS", "How often they tell it. Empty: the default again.", only_for="alter"
+        "MS", "The push interval. An empty value restores the default.", only_for="alter"
     ),
-    match: str | None = option("NAME=REGEX,...", "Which clients, such as client_id=app.*", only_for="alter"),
-    metrics: str | None = option("PREFIX,...", "Which metrics.", only_for="alter"),
+    match: str | None = option(
+        "NAME=REGEX,...", "The clients to match, such as client_id=app.*", only_for="alter"
+    ),
+    metrics: str | None = option("PREFIX,...", "Prefixes of the metrics to collect.", only_for="alter"),
     cluster: Cluster = CLUSTER,
 ) -> int:
+    """Manage client metrics subscriptions."""
     from pykbroker.client.config_requests import CLIENT_METRICS, change_configs, configs_of, with_settings
 
     if action == "delete" and name is None:
@@ -50,14 +53,14 @@ def kafka_client_metrics(
                     say_lines(f"  {row.name}={java_text(row.value)}")
         elif action == "delete":
             assert name is not None
-            own = [row.name for row in configs_of(cluster, CLIENT_METRICS, name) if row.is_own]
-            change_configs(cluster, CLIENT_METRICS, name, dict.fromkeys(own))
+            overrides = [row.name for row in configs_of(cluster, CLIENT_METRICS, name) if row.is_own]
+            change_configs(cluster, CLIENT_METRICS, name, dict.fromkeys(overrides))
             say_lines(f"Deleted client metrics config for {name}.")
         else:
             if name is None:
                 name = format_uuid(random_uuid(SystemClock()))
-            wanted = {"interval.ms": interval, "match": match, "metrics": metrics}
-            changes = {setting: value or None for setting, value in wanted.items() if value is not None}
+            values = {"interval.ms": interval, "match": match, "metrics": metrics}
+            changes = {setting: value or None for setting, value in values.items() if value is not None}
             change_configs(cluster, CLIENT_METRICS, name, changes)
             say_lines(f"Altered client metrics config for {name}.")
     return outcome.exit_code

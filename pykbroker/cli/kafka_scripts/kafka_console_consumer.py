@@ -23,43 +23,46 @@ GROUP, RESET = "group.id", "auto.offset.reset"
 )
 def kafka_console_consumer(
     topic: str | None = option("NAME"),
-    include: str | None = option("--include --whitelist REGEX", "All topics with such names."),
-    from_beginning: bool = flag("Where the group has consumed nothing yet."),
+    include: str | None = option("--include --whitelist REGEX", "Consume all topics that match."),
+    from_beginning: bool = flag("Start at the earliest offset if the group has committed none."),
     partition: int | None = option("N", least=0),
-    offset: str | None = option("N", "Of that partition: a number, earliest or latest."),
-    group: str | None = option("NAME", "Share the partitions with the other consumers of this group."),
+    offset: str | None = option("N", "With --partition: start at a number, earliest or latest."),
+    group: str | None = option("NAME", "Join this consumer group."),
     isolation_level: str | None = option("", among=["read_uncommitted", "read_committed"]),
-    skips: bool = flag("Where a deserializer does not fit.", "--skip-message-on-error"),
-    printed: Printed = options(Printed),
+    skips: bool = flag("Skip records that cannot be deserialized.", "--skip-message-on-error"),
+    output: Printed = options(Printed),
     cluster: Cluster = brokers(
         settings="--consumer.config",
         properties="--consumer-property --command-property",
         reach=PATIENTLY,
     ),
 ) -> None:
+    """Print the records of a topic."""
     from pykbroker.client.record_receiver import GroupReceiver, Wanted, alone
 
-    given = cluster.client.values
+    properties = cluster.client.values
     if (topic is None) == (include is None):
         raise Failed("Exactly one of --include/--topic is required.")
     if partition is None and offset is not None:
         raise Failed("--offset needs --partition N")
-    if group is not None and given.get(GROUP, group) != group:
-        raise Failed(f"--group says {group}, and {GROUP} says {given[GROUP]}: give one", exit_code=2)
-    group = group or given.get(GROUP)
+    if group is not None and properties.get(GROUP, group) != group:
+        raise Failed(f"--group {group} conflicts with {GROUP}={properties[GROUP]}; use only one", exit_code=2)
+    group = group or properties.get(GROUP)
     if partition is not None and (topic is None or group is not None):
-        raise Failed("--partition needs --topic NAME, and no --group, which chooses partitions itself")
-    if from_beginning and (offset is not None or given.get(RESET, "earliest") != "earliest"):
-        other = "--offset" if offset is not None else f"{RESET}={given[RESET]}"
-        raise Failed(f"--from-beginning and {other} say two things: give one", exit_code=2)
-    line_of = printed.line_of()
-    own = {} if isolation_level is None else {"isolation.level": isolation_level}
-    wanted = Wanted(topic, include or "", given.get("exclude.internal.topics") == "false")
+        raise Failed("--partition needs --topic NAME, and cannot be combined with --group")
+    if from_beginning and (offset is not None or properties.get(RESET, "earliest") != "earliest"):
+        other = "--offset" if offset is not None else f"{RESET}={properties[RESET]}"
+        raise Failed(f"--from-beginning conflicts with {other}; use only one", exit_code=2)
+    format_record = output.line_of()
+    overrides = {} if isolation_level is None else {"isolation.level": isolation_level}
+    subscription = Wanted(topic, include or "", properties.get("exclude.internal.topics") == "false")
     source: Source
     if group is None:
-        where = offset or ("earliest" if from_beginning else given.get(RESET, "latest"))
-        source = alone(cluster, wanted, where, partition, own)
+        start = offset or ("earliest" if from_beginning else properties.get(RESET, "latest"))
+        source = alone(cluster, subscription, start, partition, overrides)
     else:
         reset = {RESET: "earliest"} if from_beginning else {}
-        source = GroupReceiver(cluster, wanted, group, own | reset, is_brief=printed.most >= 0)
-    print_all(source, line_of, printed, (lambda _: None) if skips else None)
+        source = GroupReceiver(
+            cluster, subscription, group, overrides | reset, is_brief=output.max_messages >= 0
+        )
+    print_all(source, format_record, output, (lambda _: None) if skips else None)

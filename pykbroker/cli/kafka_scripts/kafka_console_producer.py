@@ -31,18 +31,18 @@ READ = {
     "null.marker": None,
     "ignore.error": "false",
 }
-"""Properties of the reader, with their defaults."""
+"""The properties of LineMessageReader, with their defaults."""
 
 READER = "LineMessageReader"
 
 
-class Settings(Options):
-    """Of the producer, under their own names: batch_size is batch.size."""
+class ProducerOptions(Options):
+    """Options that set producer properties. Each field is named after its property: `batch_size` sets batch.size."""
 
     acks: str | None = option("--request-required-acks N", "acks=N")
     batch_size: str | None = one_of(
         option("--batch-size BYTES", "batch.size=BYTES"),
-        option("--max-partition-memory-bytes BYTES", "The same."),
+        option("--max-partition-memory-bytes BYTES", "batch.size=BYTES"),
     )
     buffer_memory: str | None = option("--max-memory-bytes BYTES", "buffer.memory=BYTES")
     linger_ms: str | None = option("--timeout MS", "linger.ms=MS")
@@ -58,17 +58,19 @@ class Settings(Options):
     "echo 42:x | pykbroker kafka-console-producer --topic orders --property parse.key=true --property key.separator=:",
     cls=Command,
 )
-@unused("--max-block-ms", why="a line waits for as long as delivery.timeout.ms says")
+@unused("--max-block-ms", why="delivery.timeout.ms limits how long a line waits")
 def kafka_console_producer(
     topic: str = option("NAME"),
-    read: tuple[str, ...] = option("--property --reader-property NAME=VALUE", "How lines are read."),
-    reader_config: str | None = option("FILE", "Properties for --property."),
+    reader_properties: tuple[str, ...] = option(
+        "--property --reader-property NAME=VALUE", "A property of the line reader, such as parse.key=true."
+    ),
+    reader_config: str | None = option("FILE", "A properties file for the line reader."),
     line_reader: str = option(
         "CLASS", "LineMessageReader, or one of Confluent's readers for schemas.", usual=READER
     ),
     compression_codec: str | None = option("", "[none; gzip if not named]", alone="gzip", among=CODECS),
-    sync: bool = flag("Write each line before the next one is read."),
-    settings: Settings = options(Settings),
+    sync: bool = flag("Wait for each record's acknowledgement before reading the next line."),
+    settings: ProducerOptions = options(ProducerOptions),
     cluster: Cluster = brokers(
         "--broker-list",
         "--producer.config",
@@ -76,6 +78,7 @@ def kafka_console_producer(
         reach=PATIENTLY,
     ),
 ) -> None:
+    """Produce a record for each line of input."""
     from pykbroker.cli.kafka_scripts.producer_lines import KafkasForm
     from pykbroker.cli.record_lines import numbered
     from pykbroker.client.record_sender import RecordSender
@@ -88,23 +91,23 @@ def kafka_console_producer(
             f"--line-reader {line_reader}: without Java, the only readers are {', '.join([READER, *SCHEMA_READERS])}",
             2,
         )
-    known = READ if reader == READER else {**READ, **READER_DEFAULTS}
-    properties = properties_given("--property", read, "--reader-config", reader_config, known)
-    form = KafkasForm(properties)
+    defaults = READ if reader == READER else {**READ, **READER_DEFAULTS}
+    properties = properties_given("--property", reader_properties, "--reader-config", reader_config, defaults)
+    parser = KafkasForm(properties)
     serializers = None if reader == READER else line_serializers(properties, SCHEMA_READERS[reader], topic)
-    own = {name.replace("_", "."): text for name, text in vars(settings).items() if text is not None}
+    overrides = {name.replace("_", "."): text for name, text in vars(settings).items() if text is not None}
     if compression_codec is not None:
-        own["compression.type"] = compression_codec
+        overrides["compression.type"] = compression_codec
     have_made(cluster, topic)
     is_terminal = sys.stdin.isatty()
-    with RecordSender(cluster, topic, own) as sender:
+    with RecordSender(cluster, topic, overrides) as sender:
         if is_terminal:
             click.echo(">", nl=False)
         for number, line in numbered(reading_meanwhile(sender.serve)):
             if serializers is None:
-                sender.send(number, form.record(line, number))
+                sender.send(number, parser.record(line, number))
             elif line.strip() or properties["null.marker"] == "":
-                sender.send(number, serialized(form.record(line, number), number, *serializers))
+                sender.send(number, serialized(parser.record(line, number), number, *serializers))
             if sync:
                 sender.finish()
             elif number % EACH == 0:

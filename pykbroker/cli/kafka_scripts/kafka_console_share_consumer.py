@@ -8,7 +8,7 @@ from pykbroker.cli.options import flag, option, options
 from pykbroker.client.failure import Failed
 
 GROUP = "group.id"
-USUAL_GROUP = "console-share-consumer"
+DEFAULT_GROUP = "console-share-consumer"
 
 
 @script(
@@ -18,34 +18,37 @@ USUAL_GROUP = "console-share-consumer"
 )
 def kafka_console_share_consumer(
     topic: str = option("NAME"),
-    group: str | None = option("NAME", f"[{USUAL_GROUP}]"),
-    rejects: bool = flag("Give up each record, so that nobody gets it again.", "--reject"),
-    releases: bool = flag("Give each record back, so that somebody gets it again.", "--release"),
-    rejects_wrong: bool = flag("Where a deserializer does not fit; and go on.", "--reject-message-on-error"),
-    printed: Printed = options(Printed),
+    group: str | None = option("NAME", f"[{DEFAULT_GROUP}]"),
+    rejects: bool = flag("Reject each record, so that it is not redelivered.", "--reject"),
+    releases: bool = flag("Release each record, so that it is redelivered.", "--release"),
+    rejects_on_error: bool = flag(
+        "Reject records that cannot be deserialized, and continue.", "--reject-message-on-error"
+    ),
+    output: Printed = options(Printed),
     cluster: Cluster = brokers(
         settings="--consumer-config",
         properties="--consumer-property --command-property",
         reach=PATIENTLY,
     ),
 ) -> None:
+    """Print records as a member of a share group."""
     try:
         from confluent_kafka import AcknowledgeType
     except ImportError:
         from pykbroker.machine.installing import to_add
 
         fix = to_add(["confluent-kafka>=2.16"])
-        raise Failed(f"this version of confluent-kafka knows no share groups: {fix}") from None
+        raise Failed(f"this version of confluent-kafka does not support share groups: {fix}") from None
     from pykbroker.client.share_receiver import Sharing
 
     if rejects and releases:
-        raise Failed("--reject and --release say two things: give one", exit_code=2)
-    given = cluster.client.values.get(GROUP)
-    if None not in (group, given) and group != given:
-        raise Failed(f"--group says {group}, and {GROUP} says {given}: give one", exit_code=2)
-    line_of = printed.line_of()
+        raise Failed("--reject conflicts with --release; use only one", exit_code=2)
+    configured = cluster.client.values.get(GROUP)
+    if None not in (group, configured) and group != configured:
+        raise Failed(f"--group {group} conflicts with {GROUP}={configured}; use only one", exit_code=2)
+    format_record = output.line_of()
     outcome = AcknowledgeType.ACCEPT
     if rejects or releases:
         outcome = AcknowledgeType.REJECT if rejects else AcknowledgeType.RELEASE
-    source = Sharing(cluster, topic, group or given or USUAL_GROUP, outcome)
-    print_all(source, line_of, printed, source.reject if rejects_wrong else None)
+    source = Sharing(cluster, topic, group or configured or DEFAULT_GROUP, outcome)
+    print_all(source, format_record, output, source.reject if rejects_on_error else None)

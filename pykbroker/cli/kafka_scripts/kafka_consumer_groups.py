@@ -7,7 +7,8 @@ import click
 
 from pykbroker.cli.asking import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts import group_script
-from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, ForTopics, Kind, partitions_in_words
+from pykbroker.cli.kafka_scripts.group_options import ForTopics, Kind
+from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, partitions_in_words
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
 from pykbroker.cli.tables import say_lines
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
     from pykbroker.client.group_requests import Group, GroupReader
 
 
-def reader(name: str) -> Callable[[Group, GroupProgress], object]:
-    """What is told of the first member that has a partition."""
+def member_column(name: str) -> Callable[[Group, GroupProgress], object]:
+    """Return a column that shows an attribute of the first member to which a partition is assigned."""
     return lambda _, each: getattr(each.members[0], name) if each.members else None
 
 
@@ -39,9 +40,9 @@ KIND = Kind(
         "CURRENT-OFFSET": lambda _, each: each.committed,
         "LOG-END-OFFSET": lambda _, each: each.end,
         "LAG": lambda _, each: each.kafkas_lag,
-        "CONSUMER-ID": reader("member_id"),
-        "HOST": reader("told_host"),
-        "CLIENT-ID": reader("client_id"),
+        "CONSUMER-ID": member_column("member_id"),
+        "HOST": member_column("told_host"),
+        "CLIENT-ID": member_column("client_id"),
     },
     {
         "CONSUMER-ID": lambda _, each: each.member_id,
@@ -61,7 +62,7 @@ KIND = Kind(
 
 
 def validate_regex(context: click.Context, _option: click.Parameter, expression: str | None) -> None:
-    """No broker is asked for it."""
+    """Validate a subscription pattern locally, print the result and exit."""
     if expression is None:
         return
     from pykbroker.core.patterns import Pattern
@@ -75,13 +76,15 @@ def validate_regex(context: click.Context, _option: click.Parameter, expression:
     context.exit()
 
 
-class ForConsumers(ForTopics):
-    all_topics: bool = flag("Reset all that a group has consumed.")
-    type_: str | None = option("[TYPE,...]", "With --list: the type.", alone="", only_for="list")
-    shift_by: int | None = option("N")
-    by_duration: str | None = option("PnDTnHnMnS", "So long ago.")
+class ConsumerGroupOptions(ForTopics):
+    all_topics: bool = flag("Reset all topics for which the group has offsets.")
+    type_: str | None = option(
+        "[TYPE,...]", "With --list: show the group type, or filter by it.", alone="", only_for="list"
+    )
+    shift_by: int | None = option("N", "Shift the offsets by N, which can be negative.")
+    by_duration: str | None = option("PnDTnHnMnS", "Reset to this long before now.")
     validate_regex: str | None = option(
-        "REGEX", "Say whether consumers may subscribe by it.", is_eager=True, callback=validate_regex
+        "REGEX", "Check the syntax of a subscription pattern.", is_eager=True, callback=validate_regex
     )
 
 
@@ -92,6 +95,7 @@ class ForConsumers(ForTopics):
     actions=ACTIONS,
 )
 def kafka_consumer_groups(
-    action: str, given: ForConsumers = options(ForConsumers), cluster: Cluster = CLUSTER
+    action: str, opts: ConsumerGroupOptions = options(ConsumerGroupOptions), cluster: Cluster = CLUSTER
 ) -> int:
-    return group_script.run(cluster, KIND, action, given, group_script.delete_committed)
+    """Manage consumer groups and their offsets."""
+    return group_script.run(cluster, KIND, action, opts, group_script.delete_committed)

@@ -15,10 +15,10 @@ from pykbroker.machine.clock import SystemClock
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import Source
 
-AMOUNTS = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec"
-FETCHED = "rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
+TOTAL_HEADINGS = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec"
+FETCH_HEADINGS = "rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
 MB = 1024 * 1024
-PARTS_OF_TIME = {
+DATE_FIELDS = {
     "yyyy": "%Y",
     "yy": "%y",
     "MM": "%m",
@@ -31,97 +31,97 @@ PARTS_OF_TIME = {
 
 
 @script("pykbroker kafka-consumer-perf-test --topic orders --messages 100000", cls=Command)
-@unused("--threads", why="Kafka ignores it, too")
-@unused("--num-fetch-threads", why="Kafka ignores it, too")
-@unused(flags=["--print-metrics"], why="librdkafka has none of the metrics of Java's client")
+@unused("--threads", why="Kafka also ignores it")
+@unused("--num-fetch-threads", why="Kafka also ignores it")
+@unused(flags=["--print-metrics"], why="librdkafka does not have the Java client's metrics")
 def kafka_consumer_perf_test(
     topic: str | None = option("NAME"),
-    include: str | None = option("REGEX", "All topics with such names."),
-    most: int = option("--messages --num-records N", least=1),
-    group: str | None = option("NAME", "Share the partitions with the other consumers of this group."),
-    from_latest: bool = flag("Only what comes from now on."),
+    include: str | None = option("REGEX", "Consume all topics that match."),
+    max_records: int = option("--messages --num-records N", "The number of records to consume.", least=1),
+    group: str | None = option("NAME", "Join this consumer group."),
+    from_latest: bool = flag("Start at the log end offset."),
     timeout_ms: int = option("--timeout MS", usual=10_000),
     hide_header: bool = flag(),
-    is_detailed: bool = flag("A line for each interval.", "--show-detailed-stats"),
+    is_detailed: bool = flag("Print a line for each reporting interval.", "--show-detailed-stats"),
     report_ms: int = option("--reporting-interval MS", least=1, default=5000),
-    form: str = option("--date-format FORM", usual="yyyy-MM-dd HH:mm:ss:SSS"),
+    date_format: str = option("--date-format FORMAT", usual="yyyy-MM-dd HH:mm:ss:SSS"),
     fetch_size: str | None = option("BYTES", "max.partition.fetch.bytes=BYTES"),
     buffer_size: str | None = option("--socket-buffer-size BYTES", "receive.buffer.bytes=BYTES"),
     cluster: Cluster = brokers("--broker-list", "--consumer.config", "--command-property"),
 ) -> None:
-    """It reads many records, and tells how long that takes."""
+    """Measure consumer throughput."""
     from pykbroker.cli.kafka_scripts.record_printer import Silence
     from pykbroker.client.record_receiver import GroupReceiver, Wanted, alone
 
     if (topic is None) == (include is None):
         raise Failed("Exactly one of --include/--topic is required.")
-    moment(0, form)  # a wrong one is told before all that is read
+    format_time(0, date_format)  # Reject an invalid format before the test runs.
     settings = {"max.partition.fetch.bytes": fetch_size, "receive.buffer.bytes": buffer_size}
-    own = {name: value for name, value in settings.items() if value is not None}
-    where = "latest" if from_latest else "earliest"
-    wanted = Wanted(topic, include or "")
+    overrides = {name: value for name, value in settings.items() if value is not None}
+    start = "latest" if from_latest else "earliest"
+    subscription = Wanted(topic, include or "")
     clock = SystemClock()
-    begin = last = Point(clock.now_ms(), 0, 0)
+    begin = last = Sample(clock.now_ms(), 0, 0)
     source: Source
     if group is None:
-        source = alone(cluster, wanted, where, None, own)
+        source = alone(cluster, subscription, start, None, overrides)
     else:
-        source = GroupReceiver(cluster, wanted, group, {**own, "auto.offset.reset": where})
+        source = GroupReceiver(cluster, subscription, group, {**overrides, "auto.offset.reset": start})
     if not hide_header:
         times = "time, threadId" if is_detailed else "start.time, end.time"
-        say_lines(f"{times}, {AMOUNTS}, {FETCHED}")
+        say_lines(f"{times}, {TOTAL_HEADINGS}, {FETCH_HEADINGS}")
     joined_ms, now = None, begin
-    silence = Silence(timeout_ms)
+    idle_timeout = Silence(timeout_ms)
     try:
-        while now.count < most:
-            found = source.more()
-            if silence.is_too_long(source, found):
+        while now.count < max_records:
+            records = source.more()
+            if idle_timeout.is_too_long(source, records):
                 break
-            size = sum(len(each.key or b"") + len(each.value or b"") for each in found)
-            now = Point(clock.now_ms(), now.count + len(found), now.size + size)
-            if found:
+            size = sum(len(each.key or b"") + len(each.value or b"") for each in records)
+            now = Sample(clock.now_ms(), now.count + len(records), now.size + size)
+            if records:
                 joined_ms = now.time_ms if joined_ms is None else joined_ms
-                source.done(found)
+                source.done(records)
             if is_detailed and now.time_ms - last.time_ms >= report_ms:
                 waited_ms = (joined_ms or now.time_ms) - begin.time_ms if last is begin else 0
-                say_lines(f"{moment(now.time_ms, form)}, 0, {amounts(last, now, waited_ms)}")
+                say_lines(f"{format_time(now.time_ms, date_format)}, 0, {format_stats(last, now, waited_ms)}")
                 last = now
     finally:
         source.close()
-    if now.count < most:
-        note(f"{now.count} of {most} messages came; for {timeout_ms} ms there were no more.")
+    if now.count < max_records:
+        note(f"Received only {now.count} of {max_records} messages: no more arrived within {timeout_ms} ms.")
     if not is_detailed:
-        times = f"{moment(begin.time_ms, form)}, {moment(now.time_ms, form)}"
-        say_lines(f"{times}, {amounts(begin, now, (joined_ms or now.time_ms) - begin.time_ms)}")
+        times = f"{format_time(begin.time_ms, date_format)}, {format_time(now.time_ms, date_format)}"
+        say_lines(f"{times}, {format_stats(begin, now, (joined_ms or now.time_ms) - begin.time_ms)}")
 
 
-class Point(NamedTuple):
-    """How much had come by then."""
+class Sample(NamedTuple):
+    """The records and bytes consumed up to a point in time."""
 
     time_ms: int
-    count: int  # type: ignore[assignment]  # shadows tuple.count, which nobody needs here
+    count: int  # type: ignore[assignment]  # This shadows tuple.count, which is not used.
     size: int
 
 
-def amounts(since: Point, now: Point, waited_ms: int) -> str:
-    """waited_ms: for the first record."""
+def format_stats(since: Sample, now: Sample, waited_ms: int) -> str:
+    """Format the statistics between two samples. `waited_ms` is the time until the first record arrived."""
     all_ms = now.time_ms - since.time_ms
     data, count = (now.size - since.size) / MB, now.count - since.count
     all_s, fetched_s = (max(each, 1) / 1000 for each in (all_ms, all_ms - waited_ms))
-    facts = [f"{now.size / MB:.4f}", f"{data / all_s:.4f}", str(now.count), f"{count / all_s:.4f}"]
-    facts += [str(waited_ms), str(all_ms - waited_ms), f"{data / fetched_s:.4f}", f"{count / fetched_s:.4f}"]
-    return ", ".join(facts)
+    cells = [f"{now.size / MB:.4f}", f"{data / all_s:.4f}", str(now.count), f"{count / all_s:.4f}"]
+    cells += [str(waited_ms), str(all_ms - waited_ms), f"{data / fetched_s:.4f}", f"{count / fetched_s:.4f}"]
+    return ", ".join(cells)
 
 
-def moment(time_ms: int, form: str) -> str:
-    """form: as Java's SimpleDateFormat takes it."""
+def format_time(time_ms: int, date_format: str) -> str:
+    """Format a time with a pattern of Java's SimpleDateFormat."""
     time = datetime.fromtimestamp(time_ms // 1000)
 
-    def part(found: re.Match[str]) -> str:
-        if found[0] not in PARTS_OF_TIME:
+    def part(match: re.Match[str]) -> str:
+        if match[0] not in DATE_FIELDS:
             raise Failed(
-                f"--date-format {form}: {found[0]} is not known here; there are {', '.join(PARTS_OF_TIME)}", 2
+                f"--date-format {date_format}: {match[0]} is not supported; use {', '.join(DATE_FIELDS)}", 2
             )
-        return f"{time_ms % 1000:03}" if found[0] == "SSS" else time.strftime(PARTS_OF_TIME[found[0]])
+        return f"{time_ms % 1000:03}" if match[0] == "SSS" else time.strftime(DATE_FIELDS[match[0]])
 
-    return re.sub(r"([a-zA-Z])\1*", part, form)
+    return re.sub(r"([a-zA-Z])\1*", part, date_format)

@@ -15,18 +15,21 @@ from wire.errors import ErrorCode
 if TYPE_CHECKING:
     from wire.messages.delete_records import DeleteRecordsPartitionResult
 
-TIMEOUT_MS = 20_000  # less than a connection waits for an answer
+TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
 
 
 @script("pykbroker kafka-delete-records --offset-json-file records_to_delete.json")
 def kafka_delete_records(
     path: str = option(
         "--offset-json-file FILE",
-        '{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 7}]}; -1: all.',
+        '{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 7}]}; offset -1 deletes all.',
     ),
     cluster: Cluster = CLUSTER,
 ) -> int:
-    """It deletes what is before an offset, and does not ask."""
+    """Delete the records before given offsets.
+
+    The command does not ask for confirmation.
+    """
     from pykbroker.client.topic_lookup import of_topics, partitions_in, topics_named
     from wire.messages.delete_records import (
         DeleteRecordsPartition,
@@ -36,17 +39,19 @@ def kafka_delete_records(
 
     offsets: dict[Place, int] = {}
     for row in rows_in_file("--offset-json-file", path, "partitions", topic="orders", partition=0, offset=0):
-        place = row["topic"], row["partition"]
-        if place in offsets:
-            raise Failed(f"{path}: it has {place[0]}-{place[1]} twice")
-        offsets[place] = row["offset"]
+        partition = row["topic"], row["partition"]
+        if partition in offsets:
+            raise Failed(f"{path}: partition {partition[0]}-{partition[1]} is listed twice")
+        offsets[partition] = row["offset"]
     say_lines("Executing records delete operation")
-    of_leader: dict[int, list[Place]] = defaultdict(list)
-    said: dict[Place, DeleteRecordsPartitionResult] = {}
-    for place, each in partitions_in(topics_named(cluster, sorted({name for name, _ in offsets}))).items():
-        if place in offsets and each.leader_id >= 0:
-            of_leader[each.leader_id].append(place)
-    for leader, places in of_leader.items():
+    by_leader: dict[int, list[Place]] = defaultdict(list)
+    results: dict[Place, DeleteRecordsPartitionResult] = {}
+    for partition, each in partitions_in(
+        topics_named(cluster, sorted({name for name, _ in offsets}))
+    ).items():
+        if partition in offsets and each.leader_id >= 0:
+            by_leader[each.leader_id].append(partition)
+    for leader, partitions in by_leader.items():
         rows = [
             DeleteRecordsTopic(
                 name=name,
@@ -55,20 +60,20 @@ def kafka_delete_records(
                     for number in numbers
                 ],
             )
-            for name, numbers in of_topics(places).items()
+            for name, numbers in of_topics(partitions).items()
         ]
-        answer = cluster.ask(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
-        said |= {
-            (topic.name, each.partition_index): each for topic in answer.topics for each in topic.partitions
+        response = cluster.ask(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
+        results |= {
+            (topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions
         }
     say_lines("Records delete operation completed:")
     exit_code = 0
     for name, number in offsets:
-        result = said.get((name, number))
+        result = results.get((name, number))
         code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if result is None else result.error_code
         exit_code |= code != 0
-        told = (
+        status = (
             f"low_watermark: {result.low_watermark}" if result and not code else f"error: {java_error(code)}"
         )
-        say_lines(f"partition: {name}-{number}\t{told}")
+        say_lines(f"partition: {name}-{number}\t{status}")
     return int(exit_code)

@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 
 DECODERS = {"StringDecoder": None, "DefaultDecoder": None, "IntegerDecoder": 4, "LongDecoder": 8}
-"""Classes of Kafka's -> bytes of a number."""
+"""Kafka's decoder classes, with the size of the integer that each reads, or None for text."""
 
-NO_JAVA = "give one of {}: classes of Java are not loaded here"
-NO_TIERS = "records lie on no other tier here"
-NO_QUORUM = "brokers of pykbroker keep their metadata in znodes; Kafka's own script reads this log"
+NO_JAVA = "Java classes cannot be loaded; use one of {}"
+NO_TIERS = "tiered storage is not supported"
+NO_METADATA_LOG = "pykbroker has no KRaft metadata log; use Kafka's own script to read one"
 
 
 @script(
@@ -28,25 +28,31 @@ NO_QUORUM = "brokers of pykbroker keep their metadata in znodes; Kafka's own scr
     "pykbroker kafka-dump-log --files 00000000000000000000.index,00000000000000000000.timeindex",
 )
 @unused("--max-message-size")
-@unused(flags=["--cluster-metadata-decoder"], why=NO_QUORUM, is_refused=True)
+@unused(flags=["--cluster-metadata-decoder"], why=NO_METADATA_LOG, is_refused=True)
 @unused(flags=["--remote-log-metadata-decoder"], why=NO_TIERS, is_refused=True)
 def kafka_dump_log(
-    files: str = option("FILE,...", "Segments, and what stands beside them."),
-    with_content: bool = flag("Also records, with keys and values.", "--print-data-log"),
-    with_records: bool = flag("Also records, without those.", "--deep-iteration"),
-    only_content: bool = flag("Of records only keys and values.", "--skip-record-metadata"),
-    max_bytes: int | None = option("N", "Stop there. [the end]", least=0),
+    files: str = option("FILE,...", "Segments, indexes and producer snapshots."),
+    with_content: bool = flag("Also print records, with their keys and values.", "--print-data-log"),
+    with_records: bool = flag("Also print records, without keys and values.", "--deep-iteration"),
+    only_content: bool = flag("Print only the key and value of each record.", "--skip-record-metadata"),
+    max_bytes: int | None = option("N", "Stop after this many bytes of a segment. [no limit]", least=0),
     topic: str | None = one_of(
-        option("--offsets-decoder", "The segment is of __consumer_offsets.", flag_value="offsets"),
-        option("--transaction-log-decoder", "It is of __transaction_state.", flag_value="transactions"),
-        option("--share-group-state-decoder", "It is of __share_group_state.", flag_value="share states"),
+        option("--offsets-decoder", "Decode records of __consumer_offsets.", flag_value="offsets"),
+        option(
+            "--transaction-log-decoder", "Decode records of __transaction_state.", flag_value="transactions"
+        ),
+        option(
+            "--share-group-state-decoder", "Decode records of __share_group_state.", flag_value="share states"
+        ),
     ),
-    key_class: str | None = option("--key-decoder-class CLASS", "Of numbers: IntegerDecoder, LongDecoder."),
-    value_class: str | None = option("--value-decoder-class CLASS"),
-    only_checks: bool = flag("Only say whether an index makes sense.", "--index-sanity-check"),
-    only_verifies: bool = flag("Only say whether an index fits to its segment.", "--verify-index-only"),
+    key_class: str | None = option(
+        "--key-decoder-class CLASS", "IntegerDecoder or LongDecoder for numeric keys."
+    ),
+    value_class: str | None = option("--value-decoder-class CLASS", "The same for values."),
+    sanity_check: bool = flag("Only check that an index is well-formed.", "--index-sanity-check"),
+    verify_only: bool = flag("Only check that an index matches its segment.", "--verify-index-only"),
 ) -> None:
-    """It prints what stands in a segment, and in the files beside it."""
+    """Print the contents of segments and indexes."""
     from pykbroker.cli.kafka_scripts.dumped_indexes import base_offset, index_lines
 
     widths = (
@@ -54,15 +60,15 @@ def kafka_dump_log(
         number_width("--value-decoder-class", value_class),
     )
     with_content = with_content or topic is not None or key_class is not None or value_class is not None
-    told = Told(with_content, with_records or with_content, only_content, topic, widths)
+    dump_options = DumpOptions(with_content, with_records or with_content, only_content, topic, widths)
     for path in filter(None, map(str.strip, files.split(","))):
         say_lines(f"Dumping {path}")
         try:
             if path.endswith(".log"):
                 say_lines(f"Log starting offset: {base_offset(path)}")
-                dump(path, told, max_bytes)
+                dump(path, dump_options, max_bytes)
             elif path.endswith((".index", ".timeindex", ".txnindex", ".snapshot")):
-                for line in index_lines(path, only_checks, only_verifies):
+                for line in index_lines(path, sanity_check, verify_only):
                     say_lines(line)
             else:
                 say_lines(f"Ignoring unknown file {path}")
@@ -71,16 +77,20 @@ def kafka_dump_log(
 
 
 def number_width(option: str, decoder: str | None) -> int | None:
-    """Bytes of the numbers that such a decoder reads; None: text."""
+    """Return the size of the integers that a decoder reads, or None for text."""
     name = (decoder or "StringDecoder").rpartition(".")[2]
     if name not in DECODERS:
         raise Failed(f"{option} {decoder}: {NO_JAVA.format(', '.join(DECODERS))}")
     return DECODERS[name]
 
 
-class Told(NamedTuple):
-    """What is printed of records. topic: what their topic holds (stored_json.py). widths: bytes of numbers, of keys and of
-    values; None: they are text."""
+class DumpOptions(NamedTuple):
+    """What to print for each record.
+
+    Attributes:
+        topic: The internal topic whose record formats to decode (stored_json.py).
+        widths: The sizes of integer keys and of integer values. None means text.
+    """
 
     with_content: bool
     with_records: bool
@@ -89,30 +99,33 @@ class Told(NamedTuple):
     widths: tuple[int | None, int | None]
 
 
-def dump(path: str, told: Told, most: int | None) -> None:
-    """Raises: OSError."""
+def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
     from pykbroker.cli.record_files.segment_files import stored_batches
     from wire.records.batch import compute_crc, read_header, require_v2
     from wire.records.record import read_records
 
     position, last, gaps = 0, -1, []
     for batch in stored_batches(path):
-        if most is not None and position >= most:
+        if max_bytes is not None and position >= max_bytes:
             break
         try:
             require_v2(batch, 0, len(batch))
             header = read_header(batch)
             is_valid = compute_crc(batch, 0, len(batch)) == header.crc
             say_lines(batch_line(header, position, is_valid))
-            if told.with_records and is_valid:
-                for place, record in enumerate(read_records(batch, header)):
+            if dump_options.with_records and is_valid:
+                for index, record in enumerate(read_records(batch, header)):
                     if last not in (-1, record.offset - 1):
                         gaps.append(f"  {last} is followed by {record.offset}")
                     last = record.offset
-                    if told.only_content and header.is_control:
+                    if dump_options.only_content and header.is_control:
                         continue
-                    parts = [] if told.only_content else list(facts_of(record, header, place))
-                    parts += content_of(record, told) if told.with_content and not header.is_control else []
+                    parts = [] if dump_options.only_content else list(metadata_fields(record, header, index))
+                    parts += (
+                        content_fields(record, dump_options)
+                        if dump_options.with_content and not header.is_control
+                        else []
+                    )
                     say_lines(f"| {' '.join(parts)}")
         except WireError as error:
             raise Failed(f"{path}: the batch at byte {position}: {error}") from error
@@ -126,7 +139,7 @@ def batch_line(header: BatchHeader, position: int, is_valid: bool) -> str:
     from wire.records.batch import DELETE_HORIZON_BIT
 
     has_horizon = header.attributes & DELETE_HORIZON_BIT
-    facts = {
+    fields = {
         "baseOffset": header.base_offset,
         "lastOffset": header.last_offset,
         "count": header.count,
@@ -147,7 +160,8 @@ def batch_line(header: BatchHeader, position: int, is_valid: bool) -> str:
         "isvalid": is_valid,
     }
     return " ".join(
-        f"{name}: {str(value).lower() if isinstance(value, bool) else value}" for name, value in facts.items()
+        f"{name}: {str(value).lower() if isinstance(value, bool) else value}"
+        for name, value in fields.items()
     )
 
 
@@ -155,12 +169,12 @@ def time_type(header: BatchHeader) -> str:
     return "LogAppendTime" if header.is_log_append_time else "CreateTime"
 
 
-def facts_of(record: Record, header: BatchHeader, place: int) -> Iterator[str]:
-    """place: in its batch."""
+def metadata_fields(record: Record, header: BatchHeader, index: int) -> Iterator[str]:
+    """Yield the metadata fields of the record at `index` in its batch."""
     from wire.records.batch import advance_sequence
     from wire.records.markers import read_marker
 
-    sequence = advance_sequence(header.base_sequence, place) if header.base_sequence >= 0 else -1
+    sequence = advance_sequence(header.base_sequence, index) if header.base_sequence >= 0 else -1
     yield f"offset: {record.offset} {time_type(header)}: {record.timestamp}"
     yield f"keySize: {size_of(record.key)} valueSize: {size_of(record.value)} sequence: {sequence}"
     yield f"headerKeys: [{','.join(name for name, _ in record.headers)}]"
@@ -170,16 +184,18 @@ def facts_of(record: Record, header: BatchHeader, place: int) -> Iterator[str]:
         yield f"endTxnMarker: {kind} coordinatorEpoch: {marker.coordinator_epoch}"
 
 
-def content_of(record: Record, told: Told) -> Iterator[str]:
-    """Raises: WireError."""
-    if told.topic is not None and record.key is not None:
+def content_fields(record: Record, dump_options: DumpOptions) -> Iterator[str]:
+    if dump_options.topic is not None and record.key is not None:
         from pykbroker.cli.kafka_scripts.stored_json import texts_of
 
-        key, value = texts_of(told.topic, record.key, record.value)
+        key, value = texts_of(dump_options.topic, record.key, record.value)
         yield f"key: {key}"
         yield f"payload: {value}"
         return
-    for name, data, width in (("key", record.key, told.widths[0]), ("payload", record.value, told.widths[1])):
+    for name, data, width in (
+        ("key", record.key, dump_options.widths[0]),
+        ("payload", record.value, dump_options.widths[1]),
+    ):
         if data is not None:
             is_number = width is not None and len(data) == width
             yield f"{name}: {int.from_bytes(data, 'big', signed=True) if is_number else text_of_bytes(data)}"

@@ -10,20 +10,23 @@ TYPES = ("classic", "consumer", "share", "streams")
 
 @script("pykbroker kafka-groups --list", "pykbroker kafka-groups --list --share")
 def kafka_groups(
-    list_: bool = flag("List groups of all kinds."),
+    list_: bool = flag("List the groups."),
     kind: str | None = option(f"--group-type {'|'.join(TYPES)}"),
-    protocol: str | None = option("NAME", "consumer, connect ..."),
-    consumer: bool = flag("Those whose members have partitions, whatever protocol they speak."),
-    share: bool = flag(),
-    streams: bool = flag(),
+    protocol: str | None = option("NAME", "Only groups with this protocol, such as consumer or connect."),
+    consumer: bool = flag("Only consumer groups, with either rebalance protocol."),
+    share: bool = flag("Only share groups."),
+    streams: bool = flag("Only streams groups."),
     cluster: Cluster = CLUSTER,
 ) -> None:
+    """List groups of all types."""
     from pykbroker.client.group_descriptions import all_groups
 
     if not list_:
         raise Failed("Command must include exactly one action: --list")
     if sum([kind is not None or protocol is not None, consumer, share, streams]) > 1:
-        raise Failed("--consumer, --share and --streams exclude each other, --group-type and --protocol")
+        raise Failed(
+            "--consumer, --share and --streams cannot be combined with each other, --group-type or --protocol"
+        )
     if kind is not None and kind.lower() not in TYPES:
         raise Failed(f"--group-type must be a valid group type: {', '.join(TYPES)}")
     rows = [

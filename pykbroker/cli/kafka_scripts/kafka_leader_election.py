@@ -12,7 +12,7 @@ from pykbroker.client.failure import Failed, require_success
 from wire.errors import ErrorCode
 
 TYPES = ("preferred", "unclean")
-TIMEOUT_MS = 20_000  # less than a connection waits for an answer
+TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
 
 
 @script(
@@ -20,59 +20,66 @@ TIMEOUT_MS = 20_000  # less than a connection waits for an answer
     "pykbroker kafka-leader-election --election-type unclean --topic orders --partition 0",
 )
 def kafka_leader_election(
-    kind: str = option(
+    election_type: str = option(
         "--election-type",
-        "unclean may lose records that were acknowledged.",
+        "An unclean election can lose acknowledged records.",
         type=click.Choice(TYPES, case_sensitive=False),
     ),
     topic: str | None = option("NAME"),
     partition: int | None = option("N", least=0),
-    everywhere: bool = flag(words="--all-topic-partitions"),
+    all_partitions: bool = flag(words="--all-topic-partitions"),
     path: str | None = option(
         "--path-to-json-file FILE", '{"partitions": [{"topic": "orders", "partition": 0}]}'
     ),
     cluster: Cluster = brokers(settings="--admin.config"),
 ) -> None:
+    """Trigger a preferred or unclean leader election."""
     from pykbroker.client.topic_lookup import of_topics
     from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 
-    if sum([topic is not None, everywhere, path is not None]) != 1:
+    if sum([topic is not None, all_partitions, path is not None]) != 1:
         raise Failed(
-            "say where: --topic NAME --partition N, --all-topic-partitions, or --path-to-json-file FILE"
+            "use exactly one of --topic NAME --partition N, --all-topic-partitions and --path-to-json-file FILE"
         )
     if (topic is None) != (partition is None):
-        raise Failed("--topic and --partition need each other")
-    places: list[Place] = []
+        raise Failed("--topic and --partition must be given together")
+    partitions: list[Place] = []
     if path is not None:
-        places = [
+        partitions = [
             (row["topic"], row["partition"])
             for row in rows_in_file("--path-to-json-file", path, "partitions", topic="orders", partition=0)
         ]
     elif topic is not None and partition is not None:
-        places = [(topic, partition)]
-    rows = [TopicPartitions(topic=name, partitions=numbers) for name, numbers in of_topics(places).items()]
+        partitions = [(topic, partition)]
+    rows = [
+        TopicPartitions(topic=name, partitions=numbers) for name, numbers in of_topics(partitions).items()
+    ]
     request = ElectLeadersRequest(
-        election_type=TYPES.index(kind.lower()),
-        topic_partitions=None if everywhere else rows,
+        election_type=TYPES.index(election_type.lower()),
+        topic_partitions=None if all_partitions else rows,
         timeout_ms=TIMEOUT_MS,
     )
-    answer = cluster.ask_controller(request)
-    require_success(answer, "leader election")
-    done, needless, failed = [], [], []
-    for row in answer.replica_election_results:
+    response = cluster.ask_controller(request)
+    require_success(response, "leader election")
+    elected, not_needed, failed = [], [], []
+    for row in response.replica_election_results:
         for each in row.partition_result:
             name = f"{row.topic}-{each.partition_id}"
             if each.error_code == ErrorCode.ELECTION_NOT_NEEDED:
-                needless.append(name)
+                not_needed.append(name)
             elif each.error_code:
                 failed.append((name, java_error(each.error_code, each.error_message)))
             else:
-                done.append(name)
-    if done:
-        say_lines(f"Successfully completed leader election ({kind.upper()}) for partitions {', '.join(done)}")
-    if needless:
-        say_lines(f"Valid replica already elected for partitions {', '.join(needless)}")
-    for name, said in failed:
-        say_lines(f"Error completing leader election ({kind.upper()}) for partition: {name}: {said}")
+                elected.append(name)
+    if elected:
+        say_lines(
+            f"Successfully completed leader election ({election_type.upper()}) for partitions {', '.join(elected)}"
+        )
+    if not_needed:
+        say_lines(f"Valid replica already elected for partitions {', '.join(not_needed)}")
+    for name, reason in failed:
+        say_lines(
+            f"Error completing leader election ({election_type.upper()}) for partition: {name}: {reason}"
+        )
     if failed:
         raise Failed(f"{len(failed)} replica(s) could not be elected")

@@ -21,38 +21,38 @@ if TYPE_CHECKING:
     "pykbroker kafka-log-dirs --describe --topic-list orders --broker-list 1,2",
 )
 def kafka_log_dirs(
-    describe: bool = flag("It does nothing else."),
+    describe: bool = flag("Describe the log directories (required)."),
     topics: str = option("--topic-list NAME,...", "[all]", default=""),
     brokers: str = option("--broker-list N,...", "[all]", default=""),
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """It tells where replicas are, and how large."""
+    """Show each replica's log directory and size."""
     if not describe:
-        raise Failed("say --describe")
-    there = cluster.nodes()
-    asked = numbers_of("--broker-list", brokers) if brokers else list(there)
-    if missing := sorted(set(asked) - set(there)):
-        those = ",".join(map(str, missing))
-        known = ",".join(map(str, there))
+        raise Failed("--describe is required")
+    nodes = cluster.nodes()
+    selected = numbers_of("--broker-list", brokers) if brokers else list(nodes)
+    if missing := sorted(set(selected) - set(nodes)):
+        unknown = ",".join(map(str, missing))
+        known = ",".join(map(str, nodes))
         raise Failed(
-            f"The given brokers do not exist from --broker-list: {those}. Current existent brokers: {known}"
+            f"The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}"
         )
     say_lines("Querying brokers for log directories information")
-    found = {node: log_dirs_of(cluster, node) for node in asked}
-    say_lines(f"Received log directory information from brokers {','.join(map(str, asked))}")
-    say_lines(log_dirs_as_json(found, {*list_of(topics)}))
+    by_broker = {node: log_dirs_of(cluster, node) for node in selected}
+    say_lines(f"Received log directory information from brokers {','.join(map(str, selected))}")
+    say_lines(log_dirs_as_json(by_broker, {*list_of(topics)}))
 
 
 def log_dirs_of(cluster: Cluster, node: int) -> Sequence[DescribeLogDirsResult]:
     from wire.messages.describe_log_dirs import DescribeLogDirsRequest
 
-    answer = cluster.ask(DescribeLogDirsRequest(topics=None), node)
-    require_success(answer, f"log directories of broker {node}")
-    return answer.results
+    response = cluster.ask(DescribeLogDirsRequest(topics=None), node)
+    require_success(response, f"log directories of broker {node}")
+    return response.results
 
 
-def log_dirs_as_json(found: Mapping[int, Sequence[DescribeLogDirsResult]], topics: set[str]) -> str:
-    """topics: none: all."""
+def log_dirs_as_json(by_broker: Mapping[int, Sequence[DescribeLogDirsResult]], topics: set[str]) -> str:
+    """Format the log directories as Kafka's script does. An empty `topics` selects all."""
     brokers = [
         {
             "broker": node,
@@ -75,6 +75,6 @@ def log_dirs_as_json(found: Mapping[int, Sequence[DescribeLogDirsResult]], topic
                 for log_dir in log_dirs
             ],
         }
-        for node, log_dirs in found.items()
+        for node, log_dirs in by_broker.items()
     ]
     return json.dumps({"brokers": brokers, "version": 1}, separators=(",", ":"))

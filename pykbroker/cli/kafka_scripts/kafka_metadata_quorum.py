@@ -1,6 +1,7 @@
-"""`pykbroker kafka-metadata-quorum`: takes the options of kafka-metadata-quorum.sh, and prints its lines.
+"""The stand-in for kafka-metadata-quorum.sh.
 
-Of a cluster without a quorum of controllers (pykbroker, and Kafka with ZooKeeper) it tells which broker is the controller.
+If the cluster does not support DescribeQuorum (pykbroker, or Kafka in ZooKeeper mode), it reports the controller
+instead.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from pykbroker.uuids import format_uuid
 if TYPE_CHECKING:
     from wire.messages.describe_quorum import DescribeQuorumResponse, ReplicaState, ResponsePartitionData
 
-REFUSED = dict.fromkeys(
+UNSUPPORTED = dict.fromkeys(
     ["add-controller", "remove-controller"],
-    "pykbroker has no quorum of controllers; Kafka's own script does it",
+    "not supported; to change pykbroker's voters, see docs/quorum.md",
 )
 METADATA_TOPIC = "__cluster_metadata"
-HEADS = (
+HEADINGS = (
     "NodeId",
     "DirectoryId",
     "LogEndOffset",
@@ -42,106 +43,114 @@ HEADS = (
 )
 @unused(flags=["--dry-run"])
 def kafka_metadata_quorum(
-    action: str = argument(among=["describe", *REFUSED]),
-    status: bool = flag("Who leads, and who follows."),
-    replication: bool = flag("How far each is."),
-    human_readable: bool = flag("Times as `N ms ago`."),
+    action: str = argument(among=["describe", *UNSUPPORTED]),
+    status: bool = flag("Show the quorum's nodes. For pykbroker, show the controller and the other brokers."),
+    replication: bool = flag("Show the log end offset and the lag of each node."),
+    human_readable: bool = flag("Print times as `N ms ago`."),
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """It describes the controllers of a cluster."""
+    """Describe the metadata quorum."""
     from wire.messages.describe_quorum import (
         DescribeQuorumRequest,
         RequestPartitionData,
         RequestTopicData,
     )
 
-    refuse_action(action, REFUSED)
+    refuse_action(action, UNSUPPORTED)
     if status == replication:
         raise Failed("describe needs one of --status and --replication")
     if not cluster.serves(DescribeQuorumRequest):
         if replication:
-            raise Failed("this cluster has no quorum of controllers, and so no replication among them")
-        tell_controller(cluster)
+            raise Failed(
+                "--replication needs the DescribeQuorum API, which this cluster does not support; use --status"
+            )
+        print_controller(cluster)
         return
     topic = RequestTopicData(topic_name=METADATA_TOPIC, partitions=[RequestPartitionData(partition_index=0)])
-    answer = cluster.ask(DescribeQuorumRequest(topics=[topic]))
-    require_success(answer, "the quorum")
-    found = answer.topics[0].partitions[0]
-    require_success(found, "the quorum")
+    response = cluster.ask(DescribeQuorumRequest(topics=[topic]))
+    require_success(response, "the quorum")
+    partition = response.topics[0].partitions[0]
+    require_success(partition, "the quorum")
     if replication:
-        tell_replication(found, human_readable)
+        print_replication(partition, human_readable)
     else:
-        tell_status(cluster_id_of(cluster), answer, found)
+        print_status(fetch_cluster_id(cluster), response, partition)
 
 
-def tell_controller(cluster: Cluster) -> None:
+def print_controller(cluster: Cluster) -> None:
     nodes = cluster.nodes()
     others = [node for node in nodes if node != cluster.controller]
-    print_facts(
-        ClusterId=cluster_id_of(cluster),
+    print_fields(
+        ClusterId=fetch_cluster_id(cluster),
         LeaderId=cluster.controller,
         CurrentVoters=f"[{cluster.controller}]",
         CurrentObservers=others,
     )
 
 
-def print_facts(**facts: object) -> None:
-    for name, fact in facts.items():
-        say_lines(f"{f'{name}:':<23} {fact}")
+def print_fields(**fields: object) -> None:
+    for name, value in fields.items():
+        say_lines(f"{f'{name}:':<23} {value}")
 
 
-def cluster_id_of(cluster: Cluster) -> str | None:
+def fetch_cluster_id(cluster: Cluster) -> str | None:
     from wire.messages.metadata import MetadataRequest
 
     return cluster.metadata(MetadataRequest(topics=[])).cluster_id
 
 
-def tell_status(cluster_id: str | None, answer: DescribeQuorumResponse, found: ResponsePartitionData) -> None:
+def print_status(
+    cluster_id: str | None, response: DescribeQuorumResponse, partition: ResponsePartitionData
+) -> None:
     endpoints = {
         node.node_id: [f"{each.name}://{each.host}:{each.port}" for each in node.listeners]
-        for node in answer.nodes
+        for node in response.nodes
     }
-    leader = quorum_leader(found)
-    slowest = min(found.current_voters, key=lambda each: each.log_end_offset)
+    leader = quorum_leader(partition)
+    slowest = min(partition.current_voters, key=lambda each: each.log_end_offset)
     times = leader.last_caught_up_timestamp, slowest.last_caught_up_timestamp
-    late_ms = 0 if slowest is leader else times[0] - times[1] if min(times) >= 0 else -1
-    print_facts(
+    lag_ms = 0 if slowest is leader else times[0] - times[1] if min(times) >= 0 else -1
+    print_fields(
         ClusterId=cluster_id,
-        LeaderId=found.leader_id,
-        LeaderEpoch=found.leader_epoch,
-        HighWatermark=found.high_watermark,
+        LeaderId=partition.leader_id,
+        LeaderEpoch=partition.leader_epoch,
+        HighWatermark=partition.high_watermark,
         MaxFollowerLag=leader.log_end_offset - slowest.log_end_offset,
-        MaxFollowerLagTimeMs=late_ms,
-        CurrentVoters=replicas_in_words(found.current_voters, endpoints),
-        CurrentObservers=replicas_in_words(found.observers, endpoints),
+        MaxFollowerLagTimeMs=lag_ms,
+        CurrentVoters=format_replicas(partition.current_voters, endpoints),
+        CurrentObservers=format_replicas(partition.observers, endpoints),
     )
 
 
-def quorum_leader(found: ResponsePartitionData) -> ReplicaState:
-    for each in found.current_voters:
-        if each.replica_id == found.leader_id:
+def quorum_leader(partition: ResponsePartitionData) -> ReplicaState:
+    for each in partition.current_voters:
+        if each.replica_id == partition.leader_id:
             return each
-    raise Failed("the quorum has no leader now")
+    raise Failed("the quorum currently has no leader")
 
 
-def replicas_in_words(replicas: Sequence[ReplicaState], endpoints: dict[int, list[str]]) -> str:
+def format_replicas(replicas: Sequence[ReplicaState], endpoints: dict[int, list[str]]) -> str:
     rows = []
     for each in replicas:
-        own = bytes(each.replica_directory_id)
+        directory_id = bytes(each.replica_directory_id)
         row: dict[str, object] = {"id": each.replica_id}
-        row |= {"directoryId": format_uuid(own)} if any(own) else {}
+        row |= {"directoryId": format_uuid(directory_id)} if any(directory_id) else {}
         rows.append(row | ({"endpoints": endpoints[each.replica_id]} if each.replica_id in endpoints else {}))
     return json.dumps(rows)
 
 
-def tell_replication(found: ResponsePartitionData, for_people: bool) -> None:
-    leader, now_ms = quorum_leader(found), SystemClock().now_ms()
-    rows: list[tuple[str, ...]] = [HEADS]
-    followers = [each for each in found.current_voters if each is not leader]
-    for kind, replicas in {"Leader": [leader], "Follower": followers, "Observer": found.observers}.items():
+def print_replication(partition: ResponsePartitionData, human_readable: bool) -> None:
+    leader, now_ms = quorum_leader(partition), SystemClock().now_ms()
+    rows: list[tuple[str, ...]] = [HEADINGS]
+    followers = [each for each in partition.current_voters if each is not leader]
+    for kind, replicas in {
+        "Leader": [leader],
+        "Follower": followers,
+        "Observer": partition.observers,
+    }.items():
         for each in replicas:
             times = (
-                f"{now_ms - time} ms ago" if for_people and time >= 0 else str(time)
+                f"{now_ms - time} ms ago" if human_readable and time >= 0 else str(time)
                 for time in (each.last_fetch_timestamp, each.last_caught_up_timestamp)
             )
             lag = leader.log_end_offset - each.log_end_offset

@@ -21,17 +21,17 @@ if TYPE_CHECKING:
 
     Plan = dict[Place, Sequence[int]]
 
-IS_BUSY = (
+REASSIGNMENT_ACTIVE = (
     "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new "
     "partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by "
     "resubmitting the current reassignment."
 )
-HAS_THROTTLE = (
+THROTTLE_WARNING = (
     "Warning: You must run --verify periodically, until the reassignment completes, "
     "to ensure the throttle is removed."
 )
-ANYWHERE = "any"
-"""In place of a log directory."""
+ANY_LOG_DIR = "any"
+"""The `log_dirs` entry that lets the broker choose."""
 
 
 @script(
@@ -39,11 +39,11 @@ ANYWHERE = "any"
     "pykbroker kafka-reassign-partitions --execute --reassignment-json-file plan.json",
     "pykbroker kafka-reassign-partitions --verify --reassignment-json-file plan.json",
     actions={
-        "generate": "Propose where partitions of some topics could be.",
-        "execute": "Move partitions as a file says.",
-        "verify": "Tell whether partitions are where a file says, and clear throttles.",
-        "cancel": "Have partitions of a file stay where they were.",
-        "list": "List what is moving.",
+        "generate": "Propose a reassignment for some topics.",
+        "execute": "Start the reassignment in a file.",
+        "verify": "Report the progress of a reassignment, and clear its throttles when it is complete.",
+        "cancel": "Cancel the reassignment in a file.",
+        "list": "List the active reassignments.",
     },
 )
 def kafka_reassign_partitions(
@@ -52,41 +52,47 @@ def kafka_reassign_partitions(
         "--topics-to-move-json-file FILE", '{"topics": [{"topic": "orders"}]}', only_for="generate"
     ),
     brokers: str | None = option(
-        "--broker-list N,...", "Which brokers --generate may choose.", only_for="generate"
+        "--broker-list N,...", "The brokers that --generate may use.", only_for="generate"
     ),
     plan_file: str | None = option(
-        "--reassignment-json-file FILE", "What --generate proposes.", only_for="execute verify cancel"
+        "--reassignment-json-file FILE",
+        "The plan, as --generate proposes it.",
+        only_for="execute verify cancel",
     ),
     throttle: int = option(
-        "N", "Bytes a second that go from broker to broker.", default=-1, only_for="execute"
+        "N", "Limit replication between brokers to N bytes per second.", default=-1, only_for="execute"
     ),
     disk_throttle: int = option(
-        "--replica-alter-log-dirs-throttle N", "The same from disk to disk.", default=-1, only_for="execute"
+        "--replica-alter-log-dirs-throttle N",
+        "Limit log directory moves to N bytes per second.",
+        default=-1,
+        only_for="execute",
     ),
-    preserve_throttles: bool = flag("Clear no throttles.", only_for="verify cancel"),
+    preserve_throttles: bool = flag("Do not clear the throttles.", only_for="verify cancel"),
     additional: bool = flag(
-        "With --execute: although others are moving; or for another throttle.", only_for="execute"
+        "With --execute: run despite active reassignments, or change their throttle.", only_for="execute"
     ),
-    keep_count: bool = flag(
-        "With --execute: as many replicas as now.", "--disallow-replication-factor-change", only_for="execute"
+    keep_replication_factor: bool = flag(
+        "With --execute: reject a change of the replication factor.",
+        "--disallow-replication-factor-change",
+        only_for="execute",
     ),
-    disable_rack_aware: bool = flag(
-        "With --generate: as if all brokers were in one rack.", only_for="generate"
-    ),
+    disable_rack_aware: bool = flag("With --generate: ignore racks.", only_for="generate"),
     timeout: int = option(
         "MS",
-        "How long a new replica may take until it can go to its log directory.",
+        "How long to wait for a new replica before its log directory move can start.",
         usual=10_000,
         least=0,
         only_for="execute cancel",
     ),
     cluster: Cluster = CLUSTER,
 ) -> None:
+    """Move replicas between brokers or disks."""
     from pykbroker.cli.kafka_scripts import reassignment_throttles
     from pykbroker.client import partition_moves
 
     if action == "list":
-        print_moving(partition_moves.moving(cluster))
+        print_reassignments(partition_moves.moving(cluster))
         return
     if action == "generate":
         if topics_file is None or brokers is None:
@@ -94,14 +100,16 @@ def kafka_reassign_partitions(
         rows = rows_in_file("--topics-to-move-json-file", topics_file, "topics", topic="orders")
         topics = [row["topic"] for row in rows]
         if len(set(topics)) < len(topics):
-            raise Failed(f"--topics-to-move-json-file {topics_file}: it has a topic twice")
+            raise Failed(f"--topics-to-move-json-file {topics_file}: a topic is listed twice")
         generate(cluster, topics, numbers_of("--broker-list", brokers), not disable_rack_aware)
         return
     if plan_file is None:
         raise Failed(f"--{action} needs --reassignment-json-file FILE")
-    plan, log_dirs = plan_of(plan_file)
+    plan, log_dirs = read_plan(plan_file)
     if action == "execute":
-        execute(cluster, plan, log_dirs, throttle, disk_throttle, additional, keep_count, timeout)
+        execute(
+            cluster, plan, log_dirs, throttle, disk_throttle, additional, keep_replication_factor, timeout
+        )
         return
     if action == "cancel":
         cancel(cluster, plan, log_dirs, timeout)
@@ -109,32 +117,31 @@ def kafka_reassign_partitions(
         reassignment_throttles.clear_throttles(cluster, sorted({topic for topic, _ in plan}))
 
 
-def plan_of(path: str) -> tuple[Plan, dict[Replica, str]]:
-    """Where partitions are to be, and in which log directories those replicas for which the file says it."""
+def read_plan(path: str) -> tuple[Plan, dict[Replica, str]]:
+    """Return a plan file's replica assignment, and the log directories that it specifies."""
     from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 
     plan: Plan = {}
     log_dirs: dict[Replica, str] = {}
     option = "--reassignment-json-file"
     for row in rows_in_file(option, path, "partitions", topic="orders", partition=0, replicas=[0]):
-        place = row["topic"], row["partition"]
-        if place in plan:
-            raise Failed(f"{option} {path}: it has {places_text([place])} twice")
+        partition = row["topic"], row["partition"]
+        subject = f"{option} {path}: {format_partitions([partition])}"
+        if partition in plan:
+            raise Failed(f"{subject} is listed twice")
         if len(set(row["replicas"])) != len(row["replicas"]) or not row["replicas"]:
-            raise Failed(f"{option} {path}: {places_text([place])} needs brokers, and each of them once")
-        plan[place] = row["replicas"]
-        paths = row.get("log_dirs") or [ANYWHERE] * len(plan[place])
-        if len(paths) != len(plan[place]):
-            raise Failed(
-                f"{option} {path}: {places_text([place])} has {len(plan[place])} replicas, and {len(paths)} log_dirs"
-            )
+            raise Failed(f"{subject} needs at least one replica, and no duplicates")
+        plan[partition] = row["replicas"]
+        paths = row.get("log_dirs") or [ANY_LOG_DIR] * len(plan[partition])
+        if len(paths) != len(plan[partition]):
+            raise Failed(f"{subject} has {len(plan[partition])} replicas, but {len(paths)} log_dirs")
         log_dirs |= {
-            Replica(*place, node): path
-            for node, path in zip(plan[place], paths, strict=True)
-            if path != ANYWHERE
+            Replica(*partition, node): path
+            for node, path in zip(plan[partition], paths, strict=True)
+            if path != ANY_LOG_DIR
         }
     if not plan:
-        raise Failed(f"{option} {path}: it has no partitions")
+        raise Failed(f"{option} {path}: the list of partitions is empty")
     return plan, log_dirs
 
 
@@ -145,34 +152,34 @@ def execute(
     throttle: int,
     disk_throttle: int,
     additional: bool,
-    keep_count: bool,
+    keep_replication_factor: bool,
     timeout_ms: int,
 ) -> None:
-    """timeout_ms: how long new replicas may take until they can go to their log directory."""
+    """Start a reassignment. A log directory move waits up to `timeout_ms` for its replica to be created."""
     from pykbroker.cli.kafka_scripts import reassignment_throttles as throttles
     from pykbroker.client import partition_moves
 
     active = partition_moves.moving(cluster)
     if active and not additional:
-        raise Failed(IS_BUSY)
-    there = cluster.nodes()
-    if unknown := sorted({node for replicas in plan.values() for node in replicas} - {*there}):
-        raise Failed(f"Unknown broker id {unknown[0]}; there are: {', '.join(map(str, there))}")
-    now = present_replicas(cluster, (topic for topic, _ in plan))
-    if missing := sorted(plan.keys() - now.keys()):
-        raise Failed(f"Unable to find partition: {places_text(missing)}")
-    before = current({place: now[place] for place in plan}, cluster)
+        raise Failed(REASSIGNMENT_ACTIVE)
+    online = cluster.nodes()
+    if unknown := sorted({node for replicas in plan.values() for node in replicas} - {*online}):
+        raise Failed(f"Unknown broker id {unknown[0]}; the brokers are {', '.join(map(str, online))}")
+    assignment = fetch_assignment(cluster, (topic for topic, _ in plan))
+    if missing := sorted(plan.keys() - assignment.keys()):
+        raise Failed(f"Unable to find partition: {format_partitions(missing)}")
+    before = current({partition: assignment[partition] for partition in plan}, cluster)
     say_lines(f"Current partition replica assignment\n\n{before}")
     say_lines("\nSave this to use as the --reassignment-json-file option during rollback")
     if max(throttle, disk_throttle) >= 0:
-        say_lines(HAS_THROTTLE)
+        say_lines(THROTTLE_WARNING)
     if throttle >= 0:
-        throttles.throttle(cluster, throttles.moves_of(plan, now, active), throttle)
+        throttles.throttle(cluster, throttles.moves_of(plan, assignment, active), throttle)
     if disk_throttle >= 0:
         throttles.throttle_disks(cluster, {replica.node for replica in log_dirs}, disk_throttle)
-    partition_moves.move_partitions(cluster, plan, keep_count)
-    said = "partition reassignment" if len(plan) == 1 else "partition reassignments"
-    say_lines(f"Successfully started {said} for {places_text(sorted(plan))}")
+    partition_moves.move_partitions(cluster, plan, keep_replication_factor)
+    noun = "partition reassignment" if len(plan) == 1 else "partition reassignments"
+    say_lines(f"Successfully started {noun} for {format_partitions(sorted(plan))}")
     if log_dirs:
         from pykbroker.cli.kafka_scripts import log_dir_moves
 
@@ -185,119 +192,123 @@ def cancel(cluster: Cluster, plan: Plan, log_dirs: Mapping[Replica, str], timeou
     active = sorted(plan.keys() & partition_moves.moving(cluster).keys())
     if active:
         partition_moves.move_partitions(cluster, dict.fromkeys(active))
-        said = "partition reassignment" if len(active) == 1 else "partition reassignments"
-        say_lines(f"Successfully cancelled {said} for: {places_text(active)}")
+        noun = "partition reassignment" if len(active) == 1 else "partition reassignments"
+        say_lines(f"Successfully cancelled {noun} for: {format_partitions(active)}")
     else:
         say_lines("None of the specified partition reassignments are active.")
-    back = {}
+    rollback = {}
     if log_dirs:
         from pykbroker.cli.kafka_scripts import log_dir_moves
 
-        places = log_dir_moves.places_in_log_dirs(cluster, log_dirs)
-        back = {each: places[each].now or "" for each in log_dirs if places[each].future is not None}
-        if back:
-            log_dir_moves.start(cluster, back, timeout_ms)
-    if not back:
+        locations = log_dir_moves.places_in_log_dirs(cluster, log_dirs)
+        rollback = {
+            each: locations[each].now or "" for each in log_dirs if locations[each].future is not None
+        }
+        if rollback:
+            log_dir_moves.start(cluster, rollback, timeout_ms)
+    if not rollback:
         say_lines("None of the specified partition moves are active.")
 
 
-def present_replicas(cluster: Cluster, names: Iterable[str]) -> dict[Place, Sequence[int]]:
+def fetch_assignment(cluster: Cluster, names: Iterable[str]) -> dict[Place, Sequence[int]]:
     from pykbroker.client.topic_lookup import topics_named
 
-    return placed(topics_named(cluster, dict.fromkeys(names)))
+    return assignment_of(topics_named(cluster, dict.fromkeys(names)))
 
 
-def placed(topics: Iterable[MetadataResponseTopic]) -> dict[Place, Sequence[int]]:
+def assignment_of(topics: Iterable[MetadataResponseTopic]) -> dict[Place, Sequence[int]]:
     from pykbroker.client.topic_lookup import partitions_in
 
-    return {place: each.replica_nodes for place, each in partitions_in(topics).items()}
+    return {partition: each.replica_nodes for partition, each in partitions_in(topics).items()}
 
 
 def generate(cluster: Cluster, topics: Sequence[str], brokers: Sequence[int], by_racks: bool) -> None:
-    """brokers: those that are not there are left out."""
+    """Print the current and a proposed assignment, using those of `brokers` that are online."""
     from pykbroker.client import partition_moves
 
-    now = present_replicas(cluster, topics)
-    there = [node for node in cluster.nodes() if node in brokers]
-    racks = partition_moves.racks_of(cluster, there) if by_racks else {}
-    if racks and len(racks) < len(there):
+    assignment = fetch_assignment(cluster, topics)
+    online = [node for node in cluster.nodes() if node in brokers]
+    racks = partition_moves.racks_of(cluster, online) if by_racks else {}
+    if racks and len(racks) < len(online):
         raise Failed(f"Not all brokers have rack information, only {[*racks]}: add --disable-rack-aware")
-    new = spread_topics(now, there, racks)
-    say_lines(f"Current partition replica assignment\n{current(now, cluster)}\n")
+    new = spread_topics(assignment, online, racks)
+    say_lines(f"Current partition replica assignment\n{current(assignment, cluster)}\n")
     say_lines(f"Proposed partition reassignment configuration\n{plan_as_json(new)}")
 
 
 def verify(cluster: Cluster, plan: Plan, log_dirs: Mapping[Replica, str]) -> bool:
-    """Whether nothing is moving any more."""
+    """Print the status of the plan, and return whether all reassignments and log directory moves have finished."""
     from pykbroker.client import partition_moves
     from pykbroker.client.topic_lookup import all_topics
 
-    wanted = {topic for topic, _ in plan}
+    topics = {topic for topic, _ in plan}
     active = partition_moves.moving(cluster)
-    now = placed(each for each in all_topics(cluster) if each.name in wanted)
+    assignment = assignment_of(each for each in all_topics(cluster) if each.name in topics)
     say_lines("Status of partition reassignment:")
-    for place, replicas in sorted(plan.items()):
-        if place in active:
-            say_lines(f"Reassignment of partition {places_text([place])} is still in progress.")
-        elif list(now.get(place, ())) == list(replicas):
-            say_lines(f"Reassignment of partition {places_text([place])} is completed.")
+    for partition, replicas in sorted(plan.items()):
+        if partition in active:
+            say_lines(f"Reassignment of partition {format_partitions([partition])} is still in progress.")
+        elif list(assignment.get(partition, ())) == list(replicas):
+            say_lines(f"Reassignment of partition {format_partitions([partition])} is completed.")
         else:
-            there, planned = (",".join(map(str, each)) for each in (now.get(place, ()), replicas))
-            says = f"but replica set is {there} rather than {planned}."
-            say_lines(f"There is no active reassignment of partition {places_text([place])}, {says}")
+            actual, planned = (",".join(map(str, each)) for each in (assignment.get(partition, ()), replicas))
+            detail = f"but replica set is {actual} rather than {planned}."
+            say_lines(
+                f"There is no active reassignment of partition {format_partitions([partition])}, {detail}"
+            )
     is_done = not active
     if log_dirs:
         from pykbroker.cli.kafka_scripts import log_dir_moves
 
-        places = log_dir_moves.places_in_log_dirs(cluster, log_dirs)
+        locations = log_dir_moves.places_in_log_dirs(cluster, log_dirs)
         for replica, path in sorted(log_dirs.items()):
-            say_lines(log_dir_moves.move_in_words(replica, path, places[replica]))
-        is_done = is_done and all(where.future is None for where in places.values())
+            say_lines(log_dir_moves.move_in_words(replica, path, locations[replica]))
+        is_done = is_done and all(location.future is None for location in locations.values())
     say_lines("")
     return is_done
 
 
-def print_moving(moves: Mapping[Place, Moving]) -> None:
+def print_reassignments(moves: Mapping[Place, Moving]) -> None:
     if not moves:
         say_lines("No partition reassignments found.")
         return
     say_lines("Current partition reassignments:")
-    for place, found in sorted(moves.items()):
-        parts = found._asdict().items()
-        told = " ".join(f"{word}: {','.join(map(str, each))}." for word, each in parts if each)
-        say_lines(f"{places_text([place])}: {told}")
+    for partition, move in sorted(moves.items()):
+        parts = move._asdict().items()
+        details = " ".join(f"{word}: {','.join(map(str, each))}." for word, each in parts if each)
+        say_lines(f"{format_partitions([partition])}: {details}")
 
 
-def places_text(places: Sequence[Place]) -> str:
-    return ",".join(f"{topic}-{number}" for topic, number in places)
+def format_partitions(partitions: Sequence[Place]) -> str:
+    return ",".join(f"{topic}-{number}" for topic, number in partitions)
 
 
 def current(replicas: Mapping[Place, Sequence[int]], cluster: Cluster) -> str:
-    """Also in which log directories they are, so that this plan brings all back; "any" on a broker that is away."""
+    """Return the rollback plan, including log directories. An offline broker's log directory is "any"."""
     from pykbroker.cli.kafka_scripts import log_dir_moves
 
-    there = cluster.nodes()
-    wanted = [
-        log_dir_moves.Replica(*place, node)
-        for place, nodes in replicas.items()
+    online = cluster.nodes()
+    online_replicas = [
+        log_dir_moves.Replica(*partition, node)
+        for partition, nodes in replicas.items()
         for node in nodes
-        if node in there
+        if node in online
     ]
-    found = log_dir_moves.places_in_log_dirs(cluster, wanted)
-    return plan_as_json(replicas, {replica: found[replica].now for replica in wanted})
+    locations = log_dir_moves.places_in_log_dirs(cluster, online_replicas)
+    return plan_as_json(replicas, {replica: locations[replica].now for replica in online_replicas})
 
 
 def plan_as_json(
     replicas: Mapping[Place, Sequence[int]], log_dirs: Mapping[Replica, str | None] | None = None
 ) -> str:
-    """As the options take it. log_dirs: None: any."""
+    """Format a plan for --reassignment-json-file."""
     known = log_dirs or {}
     rows = [
         {
             "topic": topic,
             "partition": number,
             "replicas": list(nodes),
-            "log_dirs": [known.get((topic, number, node)) or ANYWHERE for node in nodes],  # type: ignore[call-overload]
+            "log_dirs": [known.get((topic, number, node)) or ANY_LOG_DIR for node in nodes],  # type: ignore[call-overload]
         }
         for (topic, number), nodes in sorted(replicas.items())
     ]

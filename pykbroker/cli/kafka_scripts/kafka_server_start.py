@@ -1,4 +1,4 @@
-"""`pykbroker kafka-server-start`: takes the options of kafka-server-start.sh, and runs `pykbroker serve`."""
+"""The stand-in for kafka-server-start.sh, which runs `pykbroker serve`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ OUTPUT = "kafkaServer.out"
 @script("pykbroker kafka-server-start server.properties --override broker.id=1")
 def kafka_server_start(
     file: str = argument("FILE"),
-    sets: tuple[str, ...] = option("--override NAME=VALUE", "A setting in place of the file's."),
-    daemon: bool = flag(f"In the background. What it says goes to {OUTPUT} in $LOG_DIR, or here."),
+    overrides: tuple[str, ...] = option("--override NAME=VALUE", "Override a setting of the file."),
+    daemon: bool = flag(f"Run in the background, and log to {OUTPUT} in $LOG_DIR or the current directory."),
 ) -> int:
-    """It runs a broker with the settings of a server.properties."""
-    arguments = ["serve", "--config", file, *(word for each in sets for word in ("--set", each))]
+    """Run a broker from a server.properties file."""
+    arguments = ["serve", "--config", file, *(word for each in overrides for word in ("--set", each))]
     if not daemon:
         from pykbroker import cli
 

@@ -1,4 +1,4 @@
-"""`pykbroker kafka-server-stop`: says what does the same here."""
+"""The stand-in for kafka-server-stop.sh, which only explains how to stop a broker."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pykbroker.client.failure import Failed
 @click.command(cls=Script, examples=["pykbroker kafka-server-stop"])
 @unused("--process-role", "--node-id")
 def kafka_server_stop() -> None:
-    """Say how a broker is stopped.
+    """Explain how to stop a broker.
 
-    Kafka's script looks through all processes of the machine, and ends each that runs a broker. Here nobody is ended whom
-    you have not named.
+    Kafka's script signals every broker process on the machine. This command stops none, because it cannot know which
+    one you mean.
     """
     raise Failed(
-        "end the broker's own process: `kill PID`, `docker stop NAME` or Ctrl-C; it stops cleanly at SIGTERM"
+        "stop the broker's process with `kill PID`, `docker stop NAME` or Ctrl-C; it shuts down cleanly on SIGTERM"
     )

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from pykbroker.cli.asking import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts import group_script
-from pykbroker.cli.kafka_scripts.group_script import ACTIONS, ForTopics, Kind, partitions_in_words
+from pykbroker.cli.kafka_scripts.group_options import ForTopics, Kind
+from pykbroker.cli.kafka_scripts.group_script import ACTIONS, partitions_in_words
 from pykbroker.cli.kafka_scripts.script import print_rows, script
 from pykbroker.cli.options import flag, options
 
@@ -32,8 +33,8 @@ KIND = Kind(
 )
 
 
-class ForShares(ForTopics):
-    all_topics: bool = flag("Reset all with which a group has begun.")
+class ShareGroupOptions(ForTopics):
+    all_topics: bool = flag("Reset all topics for which the group has start offsets.")
 
 
 @script(
@@ -42,17 +43,20 @@ class ForShares(ForTopics):
     "pykbroker kafka-share-groups --reset-offsets --group workers --topic orders --to-earliest --execute",
     actions=ACTIONS,
 )
-def kafka_share_groups(action: str, given: ForShares = options(ForShares), cluster: Cluster = CLUSTER) -> int:
-    return group_script.run(cluster, KIND, action, given, delete_starts)
+def kafka_share_groups(
+    action: str, opts: ShareGroupOptions = options(ShareGroupOptions), cluster: Cluster = CLUSTER
+) -> int:
+    """Manage share groups and their start offsets."""
+    return group_script.run(cluster, KIND, action, opts, delete_share_offsets)
 
 
-def delete_starts(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
-    """The exit code."""
+def delete_share_offsets(cluster: Cluster, name: str, topics: Sequence[str]) -> int:
+    """Delete a share group's start offsets, print the result per topic, and return the exit code."""
     from pykbroker.client.share_group_requests import delete_start_offsets
 
     errors = delete_start_offsets(cluster, name, topics)
     print_rows(
         ["TOPIC", "STATUS"],
-        [[topic, f"Error: {said}" if said else "Successful"] for topic, said in sorted(errors.items())],
+        [[topic, f"Error: {error}" if error else "Successful"] for topic, error in sorted(errors.items())],
     )
     return int(any(errors.values()))

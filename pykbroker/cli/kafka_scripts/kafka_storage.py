@@ -1,6 +1,7 @@
-"""`pykbroker kafka-storage`: takes the options of kafka-storage.sh, and prints its lines.
+"""The stand-in for kafka-storage.sh.
 
-A broker makes its log directories itself: `format` only names the cluster that begins with its first start.
+A broker creates its log directories itself, so formatting is optional. `format` only records the cluster ID and the
+initial controllers for the first startup.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import say_lines
 from pykbroker.client.failure import Failed
 
-REFUSED = dict.fromkeys(
-    ["version-mapping", "feature-dependencies"], "Kafka's own script tells it, of Kafka's releases"
+UNSUPPORTED = dict.fromkeys(
+    ["version-mapping", "feature-dependencies"],
+    "this describes Apache Kafka's releases; use Kafka's own script",
 )
-BY_USER = "users get their passwords from the running broker: `pykbroker user add NAME`"
+NO_ADD_SCRAM = "not supported; start the broker, then create the credentials with `pykbroker user add NAME`"
 
 
 @script(
@@ -30,23 +32,30 @@ BY_USER = "users get their passwords from the running broker: `pykbroker user ad
     flags=["--standalone -s", "--no-initial-controllers -N"],
 )
 def kafka_storage(
-    action: str = argument(among=["random-uuid", "format", "info", *REFUSED]),
+    action: str = argument(among=["random-uuid", "format", "info", *UNSUPPORTED]),
     config: str | None = option(
-        "--config -c FILE", "The server.properties with which the broker is started.", only_for="format info"
+        "--config -c FILE", "The broker's server.properties.", only_for="format info"
     ),
-    cluster_id: str | None = option("--cluster-id -t ID", "What random-uuid has printed.", only_for="format"),
+    cluster_id: str | None = option(
+        "--cluster-id -t ID", "The cluster ID, as random-uuid prints it.", only_for="format"
+    ),
     ignore_formatted: bool = flag(
-        "Leave directories alone that have an id.", "--ignore-formatted -g", only_for="format"
+        "Skip directories that are already formatted.", "--ignore-formatted -g", only_for="format"
     ),
     initial_controllers: str | None = option(
         "--initial-controllers -I ID@HOST:PORT,...",
         "The voters of the metadata quorum, unless controller.quorum.voters is set.",
         only_for="format",
     ),
-    logins: tuple[str, ...] = option("--add-scram -S MECHANISM=[...]", hidden=True, only_for="format"),
+    scram_credentials: tuple[str, ...] = option(
+        "--add-scram -S MECHANISM=[...]", hidden=True, only_for="format"
+    ),
 ) -> int:
-    """Generate a cluster ID, format log directories with it, or describe them."""
-    refuse_action(action, REFUSED)
+    """Generate a cluster ID, or format log directories.
+
+    `info` shows the cluster ID in the log directories.
+    """
+    refuse_action(action, UNSUPPORTED)
     if action == "random-uuid":
         from pykbroker.machine.clock import SystemClock, random_uuid
         from pykbroker.uuids import format_uuid
@@ -57,23 +66,27 @@ def kafka_storage(
         raise Failed(f"{action} needs --config FILE")
     from pykbroker.config.loading import load
 
-    wanted = [] if cluster_id is None else [f"pykbroker.cluster.id={cluster_id}"]  # which checks it
-    log_dirs = load(config, os.environ, wanted).paths.log_dirs
+    overrides = (
+        [] if cluster_id is None else [f"pykbroker.cluster.id={cluster_id}"]
+    )  # `load` validates the ID.
+    log_dirs = load(config, os.environ, overrides).paths.log_dirs
     if action == "info":
-        return tell_log_dirs(log_dirs)
+        return print_info(log_dirs)
     if cluster_id is None:
-        raise Failed("format needs --cluster-id ID; `pykbroker kafka-storage random-uuid` draws one")
-    if logins:
-        raise Failed(f"--add-scram: {BY_USER}")
+        raise Failed("format needs --cluster-id ID; `pykbroker kafka-storage random-uuid` generates one")
+    if scram_credentials:
+        raise Failed(f"--add-scram: {NO_ADD_SCRAM}")
     if initial_controllers is not None:
         from pykbroker.config.kraft_quorum import parse_voters
 
         parse_voters("--initial-controllers", initial_controllers)
-    give_id(log_dirs, cluster_id, ignore_formatted, initial_controllers)
+    format_log_dirs(log_dirs, cluster_id, ignore_formatted, initial_controllers)
     return 0
 
 
-def give_id(log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool, voters: str | None) -> None:
+def format_log_dirs(
+    log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool, voters: str | None
+) -> None:
     from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE
     from pykbroker.log.log_dir_owner import format_log_dir, read_meta_properties, start_errors
     from pykbroker.machine.world import machine
@@ -96,22 +109,24 @@ def give_id(log_dirs: Sequence[str], cluster_id: str, ignore_formatted: bool, vo
         say_lines(f"Formatting {path}.")
 
 
-def tell_log_dirs(log_dirs: Sequence[str]) -> int:
+def print_info(log_dirs: Sequence[str]) -> int:
     from pykbroker.log.log_dir_owner import read_meta_properties
     from pykbroker.machine.world import machine
 
     files = machine().files
-    there = [path for path in sorted(log_dirs) if files.exists(path)]
-    problems = [f"{path} does not exist" for path in sorted(log_dirs) if path not in there]
-    found = {path: read_meta_properties(files, path) for path in there}
-    if there:
-        say_lines("\n  ".join([f"Found log director{'y' if len(there) == 1 else 'ies'}:", *there]) + "\n")
-    signed = [properties for properties in found.values() if properties is not None]
-    problems += [f"{path} is not formatted." for path, properties in found.items() if properties is None]
-    if signed:
-        facts = ", ".join(f"{name}={value}" for name, value in sorted(signed[0].items()))
-        say_lines(f"Found metadata: {{{facts}}}\n")
-    if len({properties.get("cluster.id") for properties in signed}) > 1:
+    existing = [path for path in sorted(log_dirs) if files.exists(path)]
+    problems = [f"{path} does not exist" for path in sorted(log_dirs) if path not in existing]
+    by_path = {path: read_meta_properties(files, path) for path in existing}
+    if existing:
+        say_lines(
+            "\n  ".join([f"Found log director{'y' if len(existing) == 1 else 'ies'}:", *existing]) + "\n"
+        )
+    formatted = [properties for properties in by_path.values() if properties is not None]
+    problems += [f"{path} is not formatted." for path, properties in by_path.items() if properties is None]
+    if formatted:
+        fields = ", ".join(f"{name}={value}" for name, value in sorted(formatted[0].items()))
+        say_lines(f"Found metadata: {{{fields}}}\n")
+    if len({properties.get("cluster.id") for properties in formatted}) > 1:
         problems.append("Mismatched cluster IDs between storage directories.")
     if problems:
         say_lines("\n  ".join([f"Found problem{'s' if len(problems) > 1 else ''}:", *problems]) + "\n")

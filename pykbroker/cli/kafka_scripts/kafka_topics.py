@@ -18,19 +18,21 @@ if TYPE_CHECKING:
     from pykbroker.client.partition_moves import Moving
     from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
-COLLIDING = (
+COLLISION_WARNING = (
     "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide."
     " To avoid issues it is best to use either, but not both."
 )
-NAME = re.compile(r"[A-Za-z0-9._-]+")
-"""What may be a topic's name is none but that to whoever deletes it: `shop.orders` as a pattern also fits `shop-orders`."""
-NOT_TOLD = {"Elr": "N/A", "LastKnownElr": "N/A"}
+TOPIC_NAME = re.compile(r"[A-Za-z0-9._-]+")
+"""--alter and --delete treat a valid topic name literally. As a regex, `shop.orders` would also match `shop-orders`."""
+NO_ELR = {"Elr": "N/A", "LastKnownElr": "N/A"}
 
 
-class Problems(Options):
-    """Of partitions: only those are described that have one of them."""
+class PartitionFilters(Options):
+    """Filters for --describe. A partition is shown if it matches any of them."""
 
-    under_replicated_partitions: bool = flag("Only partitions with absent replicas.", only_for="describe")
+    under_replicated_partitions: bool = flag(
+        "Only partitions with replicas outside the ISR.", only_for="describe"
+    )
     unavailable_partitions: bool = flag("Only partitions without a leader.", only_for="describe")
     under_min_isr_partitions: bool = flag("Only partitions below min.insync.replicas.", only_for="describe")
     at_min_isr_partitions: bool = flag("Only partitions at min.insync.replicas.", only_for="describe")
@@ -43,105 +45,106 @@ class Problems(Options):
     actions={
         "list": "List topics.",
         "describe": "Show partitions and settings.",
-        "create": "Make a topic.",
-        "alter": "Give a topic more partitions.",
-        "delete": "Delete topics. It does not ask.",
+        "create": "Create a topic.",
+        "alter": "Increase a topic's partition count.",
+        "delete": "Delete topics, without confirmation.",
     },
 )
 @unused("--partition-size-limit-per-response")
 def kafka_topics(
     action: str,
-    topic: str | None = option("NAME", "With --list, --describe and --delete also a regular expression."),
+    topic: str | None = option("NAME", "The topic. Except with --create, this can be a regular expression."),
     partitions: int | None = option("N", least=1, only_for="create alter"),
     replication_factor: int | None = option("N", least=1, most=32767, only_for="create"),
     replica_assignment: str | None = option(
         "N:N,N:N,...",
-        "Brokers of each partition; with --alter, also of those that there are.",
+        "The broker IDs of each partition. With --alter, include the existing partitions.",
         only_for="create alter",
     ),
     configs: tuple[str, ...] = option(
         "--config NAME=VALUE", "A setting of the new topic.", only_for="create"
     ),
     delete_config: str | None = option("NAME", hidden=True),
-    if_exists: bool = flag("It is no error if there is no such topic.", only_for="alter delete describe"),
-    if_not_exists: bool = flag("It is no error if there is such a topic.", only_for="create"),
-    exclude_internal: bool = flag("Without Kafka's own topics."),
-    topics_with_overrides: bool = flag("Only topics with settings of their own.", only_for="describe"),
-    problems: Problems = options(Problems),
-    topic_id: str | None = option("ID", "With --describe, in place of --topic.", only_for="describe"),
+    if_exists: bool = flag("Do not fail if the topic does not exist.", only_for="alter delete describe"),
+    if_not_exists: bool = flag("Do not fail if the topic already exists.", only_for="create"),
+    exclude_internal: bool = flag("Exclude internal topics."),
+    topics_with_overrides: bool = flag("Only topics with non-default settings.", only_for="describe"),
+    problems: PartitionFilters = options(PartitionFilters),
+    topic_id: str | None = option("ID", "With --describe: select the topic by its ID.", only_for="describe"),
     cluster: Cluster = CLUSTER,
 ) -> int:
+    """Create, describe, alter and delete topics."""
     from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
 
     if delete_config is not None:
-        raise Failed("--delete-config: `kafka-configs --alter --delete-config` does it")
+        raise Failed("--delete-config is not supported here; use `kafka-configs --alter --delete-config`")
     if topic_id is not None and topic is not None:
-        raise Failed("--topic-id stands in place of --topic")
+        raise Failed("--topic-id and --topic are mutually exclusive")
     if topic is None and (action in ("create", "alter", "delete") or (if_exists and topic_id is None)):
         raise Failed(f"--{action} needs --topic NAME")
     if action == "create" and replica_assignment is not None and (partitions or replication_factor):
-        raise Failed(
-            "--replica-assignment says how many partitions and replicas there are: leave out the others"
-        )
-    wanted = {name for name, is_wanted in vars(problems).items() if is_wanted}
-    if topics_with_overrides and wanted:
-        raise Failed("--topics-with-overrides shows topics, and no partitions")
+        raise Failed("--replica-assignment cannot be combined with --partitions or --replication-factor")
+    filters = {name for name, is_set in vars(problems).items() if is_set}
+    if topics_with_overrides and filters:
+        raise Failed("--topics-with-overrides cannot be combined with a partition filter")
     with told_as("Error while executing topic command : ") as outcome:
         if action == "create":
             assert topic is not None
             settings = [(name, value.strip()) for name, value in pairs("--config", configs)]
             if "." in topic or "_" in topic:
-                say_lines(COLLIDING)
-            made = create_topic(
-                cluster, topic, partitions, replication_factor, settings, brokers_of(replica_assignment)
+                say_lines(COLLISION_WARNING)
+            result = create_topic(
+                cluster, topic, partitions, replication_factor, settings, parse_assignment(replica_assignment)
             )
-            if not (if_not_exists and made.error_code == ErrorCode.TOPIC_ALREADY_EXISTS):
-                require_done(made)
+            if not (if_not_exists and result.error_code == ErrorCode.TOPIC_ALREADY_EXISTS):
+                check_result(result)
                 say_lines(f"Created topic {topic}.")
             return 0
-        found = [row for row in topics_fitting(cluster, topic) if not (exclude_internal and row.is_internal)]
-        if action in ("alter", "delete") and NAME.fullmatch(topic or ""):
-            found = [row for row in found if row.name == topic]
-        if topic and not found and action != "list" and not if_exists:
+        topics = [
+            row for row in matching_topics(cluster, topic) if not (exclude_internal and row.is_internal)
+        ]
+        if action in ("alter", "delete") and TOPIC_NAME.fullmatch(topic or ""):
+            topics = [row for row in topics if row.name == topic]
+        if topic and not topics and action != "list" and not if_exists:
             raise Failed(f"Topic '{topic}' does not exist as expected")
         if topic_id is not None:
-            found = [row for row in found if format_uuid(row.topic_id) == topic_id]
-            if not found and not if_exists:
+            topics = [row for row in topics if format_uuid(row.topic_id) == topic_id]
+            if not topics and not if_exists:
                 raise Failed(f"TopicId '{topic_id}' does not exist as expected")
         if action == "list":
-            say_lines("\n".join(row.name or "" for row in found))
+            say_lines("\n".join(row.name or "" for row in topics))
         elif action == "describe":
-            describe_topics(cluster, found, wanted, topics_with_overrides)
+            describe_topics(cluster, topics, filters, topics_with_overrides)
         elif action == "alter":
             if partitions is None:
                 raise Failed("--alter needs --partitions N; settings are changed by kafka-configs")
-            brokers = brokers_of(replica_assignment)
-            for row in found:
+            brokers = parse_assignment(replica_assignment)
+            for row in topics:
                 new = brokers[len(row.partitions) :] if brokers else None
-                require_done(add_partitions(cluster, row.name or "", partitions, new))
-        elif found:
-            for each in delete_topics(cluster, [row.name or "" for row in found]):
-                require_done(each)
+                check_result(add_partitions(cluster, row.name or "", partitions, new))
+        elif topics:
+            for each in delete_topics(cluster, [row.name or "" for row in topics]):
+                check_result(each)
     return outcome.exit_code
 
 
-def topics_fitting(cluster: Cluster, pattern: str | None) -> list[MetadataResponseTopic]:
-    """Topics whose whole name a regular expression fits; a comma is as good as `|`."""
+def matching_topics(cluster: Cluster, pattern: str | None) -> list[MetadataResponseTopic]:
+    """Return the topics whose whole name matches a regular expression, in which a comma means `|`."""
     from pykbroker.client.topic_lookup import all_topics
     from pykbroker.text.java_patterns import compiled
 
-    found = all_topics(cluster)
+    topics = all_topics(cluster)
     if not pattern:
-        return found
+        return topics
     try:
-        fits = compiled(re.sub(r"[\"' ]", "", pattern).replace(",", "|"))
+        expression = compiled(re.sub(r"[\"' ]", "", pattern).replace(",", "|"))
     except ValueError as error:
         raise Failed(f"{pattern} is an invalid regex: {error}") from None
-    return [row for row in found if fits.fullmatch(row.name or "")]
+    return [row for row in topics if expression.fullmatch(row.name or "")]
 
 
-def brokers_of(assignment: str | None) -> list[list[int]]:
-    """0:1,1:2 has partition 0 on the brokers 0 and 1."""
+def parse_assignment(assignment: str | None) -> list[list[int]]:
+    """Parse --replica-assignment. For example, `0:1,1:2` puts partition 0 on brokers 0 and 1."""
     if assignment is None:
         return []
     if not re.fullmatch(r"\d+(:\d+)*(,\d+(:\d+)*)*", strip_list_spaces(assignment)):
@@ -151,15 +154,15 @@ def brokers_of(assignment: str | None) -> list[list[int]]:
     return [[int(number) for number in part.split(":")] for part in assignment.split(",")]
 
 
-def require_done(answer: Any) -> None:
-    if answer.error_code:
-        raise Failed(answer.error_message or f"error {answer.error_code}")
+def check_result(result: Any) -> None:
+    if result.error_code:
+        raise Failed(result.error_message or f"error {result.error_code}")
 
 
 def describe_topics(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], problems: set[str], only_overridden: bool
 ) -> None:
-    """problems: only partitions that have one of these."""
+    """Print the topics and their partitions, or only the partitions that have one of `problems`."""
     from pykbroker.client.config_requests import DEFAULT, TOPIC, configs_of
     from pykbroker.client.partition_moves import Moving, moving
     from pykbroker.client.topic_lookup import eligible_leaders
@@ -167,45 +170,44 @@ def describe_topics(
     eligible = eligible_leaders(cluster, [row.name or "" for row in topics])
     moves = {}
     if cluster.nodes()[1:]:
-        with suppress(Failed):  # who may see topics need not be allowed to see that
+        # A user who may describe topics may lack the permission to list reassignments.
+        with suppress(Failed):
             moves = moving(cluster)
     for row in topics:
         name = row.name or ""
         settings = configs_of(cluster, TOPIC, name)
         changed = ",".join(f"{each.name}={each.value}" for each in settings if each.source != DEFAULT)
         partitions = sorted(row.partitions, key=lambda each: each.partition_index)
-        own = [moves.get((name, each.partition_index), Moving()) for each in partitions]
-        replicas = wanted_replicas(partitions[0], own[0].adding) if partitions else 0
+        partition_moves = [moves.get((name, each.partition_index), Moving()) for each in partitions]
+        replicas = replication_factor_of(partitions[0], partition_moves[0].adding) if partitions else 0
         if not problems and (changed or not only_overridden):
-            head = (
+            heading = (
                 f"Topic: {name}\tTopicId: {format_uuid(row.topic_id)}\tPartitionCount: {len(row.partitions)}"
             )
-            say_lines(f"{head}\tReplicationFactor: {replicas}\tConfigs: {changed}")
+            say_lines(f"{heading}\tReplicationFactor: {replicas}\tConfigs: {changed}")
         if only_overridden:
             continue
-        least = next((int(each.value or 1) for each in settings if each.name == "min.insync.replicas"), 1)
-        for each, move in zip(partitions, own, strict=True):
-            if not problems or problems & problems_of(each, least, move.adding):
+        min_isr = next((int(each.value or 1) for each in settings if each.name == "min.insync.replicas"), 1)
+        for each, move in zip(partitions, partition_moves, strict=True):
+            if not problems or problems & problems_of(each, min_isr, move.adding):
                 say_lines(partition_line(name, each, move, eligible.get((name, each.partition_index))))
 
 
-def wanted_replicas(partition: MetadataResponsePartition, adding: Sequence[int]) -> int:
-    """Without those that are still on their way."""
+def replication_factor_of(partition: MetadataResponsePartition, adding: Sequence[int]) -> int:
+    """Count the replicas, except those that a reassignment is still adding."""
     return len({*partition.replica_nodes} - {*adding})
 
 
-def problems_of(
-    partition: MetadataResponsePartition, least_in_sync: int, adding: Sequence[int] = ()
-) -> set[str]:
-    """By the names of `Problems`."""
+def problems_of(partition: MetadataResponsePartition, min_isr: int, adding: Sequence[int] = ()) -> set[str]:
+    """Return the names of the `PartitionFilters` that match a partition."""
     in_sync, has_leader = len(partition.isr_nodes), partition.leader_id >= 0
-    found = {
-        "under_replicated_partitions": in_sync < wanted_replicas(partition, adding),
+    checks = {
+        "under_replicated_partitions": in_sync < replication_factor_of(partition, adding),
         "unavailable_partitions": not has_leader,
-        "under_min_isr_partitions": not has_leader or in_sync < least_in_sync,
-        "at_min_isr_partitions": in_sync == least_in_sync,
+        "under_min_isr_partitions": not has_leader or in_sync < min_isr,
+        "at_min_isr_partitions": in_sync == min_isr,
     }
-    return {name for name, is_so in found.items() if is_so}
+    return {name for name, matches in checks.items() if matches}
 
 
 def partition_line(
@@ -214,7 +216,7 @@ def partition_line(
     move: Moving,
     eligible: tuple[Sequence[int], Sequence[int]] | None,
 ) -> str:
-    """eligible: who may lead without being in sync, now and as last known; None: the broker does not tell."""
+    """Format a partition. `eligible` is its ELR and last known ELR, or None if the broker does not report them."""
     parts: dict[str, object] = {
         "Topic": topic,
         "Partition": partition.partition_index,
@@ -224,7 +226,7 @@ def partition_line(
     }
     if move.adding or move.removing:
         parts |= {"Adding Replicas": joined(move.adding), "Removing Replicas": joined(move.removing)}
-    parts |= {"Elr": joined(eligible[0]), "LastKnownElr": joined(eligible[1])} if eligible else NOT_TOLD
+    parts |= {"Elr": joined(eligible[0]), "LastKnownElr": joined(eligible[1])} if eligible else NO_ELR
     return "".join(f"\t{name}: {value}" for name, value in parts.items())
 
 

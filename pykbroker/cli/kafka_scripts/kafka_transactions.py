@@ -12,19 +12,19 @@ from pykbroker.client.failure import Failed
 from pykbroker.machine.clock import SystemClock
 
 ACTIONS = ("list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction")
-MS_OF_MINUTE = 60_000
+MS_PER_MINUTE = 60_000
 
 
-BEGIN = "current_txn_start_offset"
-PRODUCER = {
+START_OFFSET_FIELD = "current_txn_start_offset"
+PRODUCER_COLUMNS = {
     "ProducerId": "producer_id",
     "ProducerEpoch": "producer_epoch",
     "LatestCoordinatorEpoch": "coordinator_epoch",
     "LastSequence": "last_sequence",
     "LastTimestamp": "last_timestamp",
-    "CurrentTransactionStartOffset": BEGIN,
+    "CurrentTransactionStartOffset": START_OFFSET_FIELD,
 }
-"""Columns -> what a broker tells of a producer."""
+"""The columns of describe-producers, with the field of DescribeProducers that each shows."""
 
 
 @script(
@@ -36,40 +36,50 @@ PRODUCER = {
 def kafka_transactions(
     action: str = argument(among=ACTIONS),
     name: str | None = option("--transactional-id ID", only_for="describe"),
-    doomed: str | None = option(
+    id_to_terminate: str | None = option(
         "--transactionalId ID",
-        "forceTerminateTransaction: whose transaction is aborted.",
+        "forceTerminateTransaction: the transactional ID whose transaction to abort.",
         only_for="forceTerminateTransaction",
     ),
-    pattern: str | None = option("--transactional-id-pattern REGEX", "list: only those.", only_for="list"),
+    pattern: str | None = option(
+        "--transactional-id-pattern REGEX", "list: only transactional IDs that match.", only_for="list"
+    ),
     topic: str | None = option("NAME", only_for="describe-producers abort find-hanging"),
     partition: int | None = option("N", least=0, only_for="describe-producers abort find-hanging"),
     node: int | None = option(
-        "--broker-id N", "[the leader; all]", least=0, only_for="describe-producers find-hanging"
+        "--broker-id N",
+        "The broker to query. [each partition's leader]",
+        least=0,
+        only_for="describe-producers find-hanging",
     ),
-    duration_filter: int | None = option("MS", "list: only those that are open for longer.", only_for="list"),
+    duration_filter: int | None = option(
+        "MS", "list: only transactions that have been open for longer.", only_for="list"
+    ),
     minutes: int = option(
         "--max-transaction-timeout MINUTES",
-        "find-hanging: only those that are open for longer.",
+        "find-hanging: only transactions whose last write is older.",
         usual=15,
         only_for="find-hanging",
     ),
-    start_offset: int | None = option("N", "abort: where it begins.", only_for="abort"),
+    start_offset: int | None = option("N", "abort: the transaction's first offset.", only_for="abort"),
     producer_id: int | None = option(
-        "N", "abort, in place of --start-offset; and the next two.", only_for="abort"
+        "N",
+        "abort: use this with --producer-epoch and --coordinator-epoch instead of --start-offset.",
+        only_for="abort",
     ),
     producer_epoch: int | None = option("N", only_for="abort"),
     coordinator_epoch: int | None = option("N", only_for="abort"),
     cluster: Cluster = CLUSTER,
 ) -> None:
+    """List, describe and abort transactions."""
     from pykbroker.client.transaction_requests import abort_transaction, force_end
 
     if action == "list":
         print_transactions(cluster, duration_filter, pattern)
     elif action == "forceTerminateTransaction":
-        if doomed is None:
+        if id_to_terminate is None:
             raise Failed("forceTerminateTransaction needs --transactionalId ID")
-        force_end(cluster, doomed)
+        force_end(cluster, id_to_terminate)
     elif action == "describe":
         if name is None:
             raise Failed("describe needs --transactional-id ID")
@@ -83,14 +93,19 @@ def kafka_transactions(
     else:
         if topic is None or partition is None:
             raise Failed(f"{action} needs --topic NAME and --partition N")
-        place = topic, partition
+        topic_partition = topic, partition
         if action == "describe-producers":
-            print_producers(cluster, place, node)
+            print_producers(cluster, topic_partition, node)
         elif start_offset is not None:
-            abort_at(cluster, place, start_offset)
+            abort_at(cluster, topic_partition, start_offset)
         elif producer_id is not None and producer_epoch is not None and coordinator_epoch is not None:
             abort_transaction(
-                cluster, place, leader_of(cluster, place), producer_id, producer_epoch, coordinator_epoch
+                cluster,
+                topic_partition,
+                leader_of(cluster, topic_partition),
+                producer_id,
+                producer_epoch,
+                coordinator_epoch,
             )
         else:
             raise Failed(
@@ -98,8 +113,8 @@ def kafka_transactions(
             )
 
 
-def print_table(heads: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
-    lines = [heads, *(["None" if cell is None else str(cell) for cell in row] for row in rows)]
+def print_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
+    lines = [headings, *(["None" if cell is None else str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         say_lines("\t".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
@@ -108,10 +123,14 @@ def print_table(heads: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
 def print_transactions(cluster: Cluster, longer_than_ms: int | None, pattern: str | None) -> None:
     from pykbroker.client.transaction_requests import all_transactions
 
-    lowest = 2 if pattern is not None else 0 if longer_than_ms is None else 1
+    min_version = 2 if pattern is not None else 0 if longer_than_ms is None else 1
     duration_ms = -1 if longer_than_ms is None else longer_than_ms
-    found = all_transactions(cluster, lowest, duration_filter=duration_ms, transactional_id_pattern=pattern)
-    rows = [(each.transactional_id, node, each.producer_id, each.transaction_state) for node, each in found]
+    transactions = all_transactions(
+        cluster, min_version, duration_filter=duration_ms, transactional_id_pattern=pattern
+    )
+    rows = [
+        (each.transactional_id, node, each.producer_id, each.transaction_state) for node, each in transactions
+    ]
     print_table(["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], rows)
 
 
@@ -119,100 +138,106 @@ def describe_transaction(cluster: Cluster, name: str) -> None:
     from pykbroker.client.cluster import TRANSACTION
     from pykbroker.client.transaction_requests import transaction_named
 
-    found = transaction_named(cluster, name)
-    begun_ms = found.transaction_start_time_ms if found.transaction_start_time_ms > 0 else None
+    transaction = transaction_named(cluster, name)
+    start_ms = transaction.transaction_start_time_ms if transaction.transaction_start_time_ms > 0 else None
     row = {
         "CoordinatorId": cluster.coordinator(name, TRANSACTION),
         "TransactionalId": name,
-        "ProducerId": found.producer_id,
-        "ProducerEpoch": found.producer_epoch,
-        "TransactionState": found.transaction_state,
-        "TransactionTimeoutMs": found.transaction_timeout_ms,
-        "CurrentTransactionStartTimeMs": begun_ms,
-        "TransactionDurationMs": None if begun_ms is None else SystemClock().now_ms() - begun_ms,
+        "ProducerId": transaction.producer_id,
+        "ProducerEpoch": transaction.producer_epoch,
+        "TransactionState": transaction.transaction_state,
+        "TransactionTimeoutMs": transaction.transaction_timeout_ms,
+        "CurrentTransactionStartTimeMs": start_ms,
+        "TransactionDurationMs": None if start_ms is None else SystemClock().now_ms() - start_ms,
         "TopicPartitions": ",".join(
-            f"{topic.topic}-{number}" for topic in found.topics for number in topic.partitions
+            f"{topic.topic}-{number}" for topic in transaction.topics for number in topic.partitions
         ),
     }
     print_table([*row], [[*row.values()]])
 
 
-def leader_of(cluster: Cluster, place: Place) -> int:
+def leader_of(cluster: Cluster, topic_partition: Place) -> int:
     from pykbroker.client.topic_lookup import topics_named
 
-    (topic,) = topics_named(cluster, [place[0]])
+    name, number = topic_partition
+    (topic,) = topics_named(cluster, [name])
     leaders = {each.partition_index: each.leader_id for each in topic.partitions if each.leader_id >= 0}
-    if place[1] not in leaders:
-        raise Failed(f"topic {place[0]} has no partition {place[1]} with a leader; it has {sorted(leaders)}")
-    return leaders[place[1]]
+    if number not in leaders:
+        raise Failed(
+            f"partition {name}-{number} does not exist or has no leader; available partitions: {sorted(leaders)}"
+        )
+    return leaders[number]
 
 
-def print_producers(cluster: Cluster, place: Place, node: int | None) -> None:
+def print_producers(cluster: Cluster, topic_partition: Place, node: int | None) -> None:
     from pykbroker.client.transaction_requests import producers_of
 
-    found = producers_of(cluster, [place], leader_of(cluster, place) if node is None else node)
+    producers = producers_of(
+        cluster, [topic_partition], leader_of(cluster, topic_partition) if node is None else node
+    )
     rows = [
         [
-            number if number >= 0 or field != BEGIN else None
-            for field in PRODUCER.values()
+            number if number >= 0 or field != START_OFFSET_FIELD else None
+            for field in PRODUCER_COLUMNS.values()
             for number in [getattr(each, field)]
         ]
-        for _, each in found
+        for _, each in producers
     ]
-    print_table([*PRODUCER], rows)
+    print_table([*PRODUCER_COLUMNS], rows)
 
 
-def abort_at(cluster: Cluster, place: Place, offset: int) -> None:
-    """The transaction that begins there."""
+def abort_at(cluster: Cluster, topic_partition: Place, offset: int) -> None:
+    """Abort the open transaction that starts at `offset`."""
     from pykbroker.client.transaction_requests import abort_transaction, producers_of
 
-    leader = leader_of(cluster, place)
-    for _, each in producers_of(cluster, [place], leader):
+    leader = leader_of(cluster, topic_partition)
+    for _, each in producers_of(cluster, [topic_partition], leader):
         if each.current_txn_start_offset == offset:
             epochs = each.producer_epoch, max(each.coordinator_epoch, 0)
-            return abort_transaction(cluster, place, leader, each.producer_id, *epochs)
+            return abort_transaction(cluster, topic_partition, leader, each.producer_id, *epochs)
+    name, number = topic_partition
     raise Failed(
-        f"Could not find any open transactions starting at offset {offset} on partition {place[0]}-{place[1]}"
+        f"Could not find any open transactions starting at offset {offset} on partition {name}-{number}"
     )
 
 
 def print_hanging(
     cluster: Cluster, topic: str | None, partition: int | None, node: int | None, minutes: int
 ) -> None:
-    """Transactions that are open in a partition for longer than they may, and of which no coordinator knows."""
+    """Print the open transactions whose last write is older than `minutes` and that no coordinator knows."""
     from pykbroker.client.topic_lookup import all_topics, partitions_in, topics_named
     from pykbroker.client.transaction_requests import producers_of
 
     now_ms = SystemClock().now_ms()
-    of_node: dict[int, list[Place]] = defaultdict(list)
-    found = all_topics(cluster) if topic is None else topics_named(cluster, [topic])
-    for place, part in partitions_in(found).items():
-        is_there = part.leader_id >= 0 and (node is None or node in part.replica_nodes)
-        if is_there and partition in (None, place[1]):
-            of_node[part.leader_id if node is None else node].append(place)
+    by_broker: dict[int, list[Place]] = defaultdict(list)
+    topics = all_topics(cluster) if topic is None else topics_named(cluster, [topic])
+    for topic_partition, part in partitions_in(topics).items():
+        is_available = part.leader_id >= 0 and (node is None or node in part.replica_nodes)
+        if is_available and partition in (None, topic_partition[1]):
+            by_broker[part.leader_id if node is None else node].append(topic_partition)
     known = open_places(cluster)
     rows = [
         (
-            *place,
+            *topic_partition,
             each.producer_id,
             each.producer_epoch,
             each.coordinator_epoch,
             each.current_txn_start_offset,
             each.last_timestamp,
-            (now_ms - each.last_timestamp) // MS_OF_MINUTE,
+            (now_ms - each.last_timestamp) // MS_PER_MINUTE,
         )
-        for asked, places in of_node.items()
-        for place, each in producers_of(cluster, places, asked)
+        for broker_id, partitions in by_broker.items()
+        for topic_partition, each in producers_of(cluster, partitions, broker_id)
         if each.current_txn_start_offset >= 0
-        and now_ms - each.last_timestamp > minutes * MS_OF_MINUTE
-        and (each.producer_id, place) not in known
+        and now_ms - each.last_timestamp > minutes * MS_PER_MINUTE
+        and (each.producer_id, topic_partition) not in known
     ]
-    heads = ["Topic", "Partition", "ProducerId", "ProducerEpoch", "CoordinatorEpoch", "StartOffset"]
-    print_table([*heads, "LastTimestamp", "Duration(min)"], rows)
+    headings = ["Topic", "Partition", "ProducerId", "ProducerEpoch", "CoordinatorEpoch", "StartOffset"]
+    print_table([*headings, "LastTimestamp", "Duration(min)"], rows)
 
 
 def open_places(cluster: Cluster) -> set[tuple[int, Place]]:
-    """Producer ids, and the partitions that their transactions have written to, as the coordinators know them."""
+    """Return the producer ID and the partitions of each transaction that a coordinator considers open."""
     from pykbroker.client.transaction_requests import all_transactions, transaction_named
 
     return {

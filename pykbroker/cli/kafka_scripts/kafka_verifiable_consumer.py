@@ -1,6 +1,6 @@
-"""`pykbroker kafka-verifiable-consumer`: takes the options of kafka-verifiable-consumer.sh, and prints its lines.
+"""The stand-in for kafka-verifiable-consumer.sh.
 
-Each event is a document of JSON: {"timestamp":1797841219713,"name":"records_consumed","count":4,"partitions":[ ... ]}
+Each event is a line of JSON: {"timestamp":1797841219713,"name":"records_consumed","count":4,"partitions":[ ... ]}
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from confluent_kafka import TopicPartition
 
 
-MOST = 500  # records of one event, as many as Java's client gives at once
-LOOK_S = 0.5
+MAX_POLL_RECORDS = 500  # The Java client's default for max.poll.records.
+POLL_TIMEOUT_S = 0.5
 
 
 @script(
@@ -35,16 +35,19 @@ def kafka_verifiable_consumer(
     group_protocol: str = option(
         "", type=click.Choice(["classic", "consumer"], case_sensitive=False), default="classic"
     ),
-    group_remote_assignor: str | None = option("NAME", "With --group-protocol consumer."),
+    group_remote_assignor: str | None = option("NAME", "The assignor for --group-protocol consumer."),
     assignment_strategy: str = option("CLASS", usual="RangeAssignor"),
-    session_timeout: str | None = option("MS", "With --group-protocol classic."),
+    session_timeout: str | None = option("MS", "The session timeout for --group-protocol classic."),
     reset_policy: str = option("", among=["earliest", "latest", "none"], default="earliest"),
-    most: int = option("--max-messages N", "[without an end]", default=-1),
-    commits_itself: bool = flag(words="--enable-autocommit"),
-    verbose: bool = flag("Tell of each record."),
+    max_records: int = option("--max-messages N", "Stop after N records. [no limit]", default=-1),
+    auto_commit: bool = flag(words="--enable-autocommit"),
+    verbose: bool = flag("Print an event for each record."),
     cluster: Cluster = brokers("--broker-list", "--consumer.config", reach=PATIENTLY),
 ) -> None:
-    """It tells which partitions it gets, what it reads there, and what it commits."""
+    """Consume records, and print each event as JSON.
+
+    The events are partition assignments, consumed records and commits.
+    """
     from confluent_kafka import Consumer, KafkaException, TopicPartition
 
     from pykbroker.client.librdkafka import made, require_passing, settings_for_library
@@ -52,41 +55,44 @@ def kafka_verifiable_consumer(
 
     clock = SystemClock()
 
-    def tell(name: str, **facts: object) -> None:
-        event = {"timestamp": clock.now_ms(), "name": name, **facts}
+    def emit(name: str, **fields: object) -> None:
+        event = {"timestamp": clock.now_ms(), "name": name, **fields}
         click.echo(json.dumps(event, separators=(",", ":")))
 
-    def told_of(places: list[TopicPartition]) -> list[dict[str, object]]:
-        return [{"topic": each.topic, "partition": each.partition} for each in places]
+    def partitions_json(partitions: list[TopicPartition]) -> list[dict[str, object]]:
+        return [{"topic": each.topic, "partition": each.partition} for each in partitions]
 
-    own = {
+    properties = {
         "group.id": group,
         "group.protocol": group_protocol.lower(),
         "auto.offset.reset": reset_policy,
-        "enable.auto.commit": str(commits_itself).lower(),
+        "enable.auto.commit": str(auto_commit).lower(),
         "group.instance.id": group_instance_id,
         "group.remote.assignor": group_remote_assignor,
         "session.timeout.ms": session_timeout,
         "partition.assignment.strategy": assignment_strategy if group_protocol.lower() == "classic" else None,
     }
-    chosen = {name: value for name, value in own.items() if value is not None}
-    consumer: Consumer = made(Consumer, settings_for_library(cluster, {}, chosen))
-    tell("startup_complete")
+    overrides = {name: value for name, value in properties.items() if value is not None}
+    consumer: Consumer = made(Consumer, settings_for_library(cluster, {}, overrides))
+    emit("startup_complete")
     consumer.subscribe(
         [topic],
-        on_assign=lambda _, places: tell("partitions_assigned", partitions=told_of(places)),
-        on_revoke=lambda _, places: tell("partitions_revoked", partitions=told_of(places)),
+        on_assign=lambda _, partitions: emit("partitions_assigned", partitions=partitions_json(partitions)),
+        on_revoke=lambda _, partitions: emit("partitions_revoked", partitions=partitions_json(partitions)),
     )
     count = 0
     try:
-        while count != most:
-            messages = consumer.consume(MOST if most < 0 else min(MOST, most - count), LOOK_S)
+        while count != max_records:
+            messages = consumer.consume(
+                MAX_POLL_RECORDS if max_records < 0 else min(MAX_POLL_RECORDS, max_records - count),
+                POLL_TIMEOUT_S,
+            )
             records = []
             for message in messages:
-                if (wrong := message.error()) is None:
+                if (message_error := message.error()) is None:
                     records.append(received(message))
                 else:
-                    require_passing(wrong, "reading")
+                    require_passing(message_error, "reading")
             if not records:
                 continue
             count += len(records)
@@ -94,28 +100,32 @@ def kafka_verifiable_consumer(
             for each in records:
                 offsets[each.partition].append(each.offset)
                 if verbose:
-                    place = {"topic": topic, "partition": each.partition, "offset": each.offset}
+                    position = {"topic": topic, "partition": each.partition, "offset": each.offset}
                     key, value = (data and data.decode(errors="replace") for data in (each.key, each.value))
-                    tell("record_data", key=key, value=value, **place)
+                    emit("record_data", key=key, value=value, **position)
             rows = [
                 {
                     "topic": topic,
                     "partition": partition,
-                    "count": len(own_offsets),
-                    "minOffset": own_offsets[0],
-                    "maxOffset": own_offsets[-1],
+                    "count": len(partition_offsets),
+                    "minOffset": partition_offsets[0],
+                    "maxOffset": partition_offsets[-1],
                 }
-                for partition, own_offsets in offsets.items()
+                for partition, partition_offsets in offsets.items()
             ]
-            tell("records_consumed", count=len(records), partitions=rows)
-            if not commits_itself:
-                ends = [TopicPartition(topic, number, found[-1] + 1) for number, found in offsets.items()]
-                said = [{"topic": topic, "partition": each.partition, "offset": each.offset} for each in ends]
+            emit("records_consumed", count=len(records), partitions=rows)
+            if not auto_commit:
+                ends = [
+                    TopicPartition(topic, number, consumed[-1] + 1) for number, consumed in offsets.items()
+                ]
+                committed = [
+                    {"topic": topic, "partition": each.partition, "offset": each.offset} for each in ends
+                ]
                 try:
                     consumer.commit(offsets=ends, asynchronous=False)
-                    tell("offsets_committed", offsets=said, success=True)
+                    emit("offsets_committed", offsets=committed, success=True)
                 except KafkaException as error:
-                    tell("offsets_committed", offsets=said, success=False, error=error.args[0].str())
+                    emit("offsets_committed", offsets=committed, success=False, error=error.args[0].str())
     finally:
         consumer.close()
-        tell("shutdown_complete")
+        emit("shutdown_complete")

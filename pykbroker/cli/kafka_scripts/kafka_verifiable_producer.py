@@ -1,6 +1,6 @@
-"""`pykbroker kafka-verifiable-producer`: takes the options of kafka-verifiable-producer.sh, and prints its lines.
+"""The stand-in for kafka-verifiable-producer.sh.
 
-Each event is a document of JSON: {"timestamp":1797841195454,"name":"producer_send_success","key":null,"value":"0", ...}
+Each event is a line of JSON: {"timestamp":1797841195454,"name":"producer_send_success","key":null,"value":"0", ...}
 """
 
 from __future__ import annotations
@@ -25,15 +25,18 @@ if TYPE_CHECKING:
 @script("pykbroker kafka-verifiable-producer --topic orders --max-messages 100", cls=Command)
 def kafka_verifiable_producer(
     topic: str = option("NAME"),
-    most: int = option("--max-messages N", "[without an end]", default=-1),
-    throughput: int = option("N", "Records a second at the most. [any]", default=-1),
+    max_records: int = option("--max-messages N", "Stop after N records. [no limit]", default=-1),
+    throughput: int = option("N", "The maximum records per second. [no limit]", default=-1),
     acks: str = option("N", usual="-1"),
-    time_ms: int = option("--message-create-time MS", "Of the first record. [now]", default=-1),
-    prefix: int | None = option("--value-prefix N", "Stands before each value and a dot."),
-    keys: int | None = option("--repeating-keys N", "Keys are 0 to N - 1.", least=1),
+    time_ms: int = option("--message-create-time MS", "The timestamp of the first record. [now]", default=-1),
+    prefix: int | None = option("--value-prefix N", "Start each value with N and a dot."),
+    keys: int | None = option("--repeating-keys N", "Use the keys 0 to N - 1.", least=1),
     cluster: Cluster = brokers("--broker-list", "--producer.config", reach=PATIENTLY),
 ) -> None:
-    """It writes 0, 1, 2 ..., and tells of each record whether a broker has taken it."""
+    """Produce 0, 1, 2 and so on, with a JSON report.
+
+    Each record's acknowledgement or error is printed as an event.
+    """
     from confluent_kafka import Producer
 
     from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
@@ -43,32 +46,32 @@ def kafka_verifiable_producer(
     clock = SystemClock()
     acked = sent = 0
 
-    def tell(name: str, **facts: object) -> None:
-        event = {"timestamp": clock.now_ms(), "name": name, **facts}
+    def emit(name: str, **fields: object) -> None:
+        event = {"timestamp": clock.now_ms(), "name": name, **fields}
         click.echo(json.dumps(event, separators=(",", ":")))
 
-    def heard(key: str | None, value: str, error: KafkaError | None, message: Message) -> None:
+    def on_delivered(key: str | None, value: str, error: KafkaError | None, message: Message) -> None:
         nonlocal acked
         if error is None:
             acked += 1
-            place = {"offset": message.offset(), "topic": topic, "partition": message.partition()}
-            tell("producer_send_success", key=key, value=value, **place)
+            position = {"offset": message.offset(), "topic": topic, "partition": message.partition()}
+            emit("producer_send_success", key=key, value=value, **position)
         else:
-            said = {"exception": error.name(), "message": error.str()}
-            tell("producer_send_error", key=key, value=value, topic=topic, **said)
+            failure = {"exception": error.name(), "message": error.str()}
+            emit("producer_send_error", key=key, value=value, topic=topic, **failure)
 
     have_made(cluster, topic)
     producer = made(
         Producer, settings_for_library(cluster, {"partitioner": "murmur2_random"}, {"acks": acks})
     )
     begin_ms = clock.monotonic_ms()
-    tell("startup_complete")
+    emit("startup_complete")
     try:
-        for number in count() if most < 0 else range(most):
+        for number in count() if max_records < 0 else range(max_records):
             value = str(number) if prefix is None else f"{prefix}.{number}"
             key = None if keys is None else str(number % keys)
             time = {} if time_ms < 0 else {"timestamp": time_ms + clock.monotonic_ms() - begin_ms}
-            send(producer, topic, value, key, on_delivery=partial(heard, key, value), **time)
+            send(producer, topic, value, key, on_delivery=partial(on_delivered, key, value), **time)
             sent += 1
             while (
                 throughput > 0
@@ -77,6 +80,6 @@ def kafka_verifiable_producer(
                 producer.poll(ahead_s)
     finally:
         producer.flush(60)
-        tell("shutdown_complete")
+        emit("shutdown_complete")
         speed = acked * 1000 / max(clock.monotonic_ms() - begin_ms, 1)
-        tell("tool_data", sent=sent, acked=acked, target_throughput=throughput, avg_throughput=speed)
+        emit("tool_data", sent=sent, acked=acked, target_throughput=throughput, avg_throughput=speed)

@@ -1,4 +1,4 @@
-"""How fast records were written, in the words of Kafka's performance test."""
+"""The statistics of kafka-producer-perf-test. Kafka counterpart: ProducerPerformance.Stats."""
 
 from __future__ import annotations
 
@@ -13,77 +13,87 @@ from pykbroker.client.librdkafka import failure_of
 from pykbroker.machine.clock import SystemClock
 
 MB = 1024 * 1024
-MOST_TOLD = 10
+MAX_REPORTED_FAILURES = 10
 PERCENTILES = {"50th": 0.5, "95th": 0.95, "99th": 0.99, "99.9th": 0.999}
 
 
-class LoadTally:
-    """What brokers have taken since some moment, and how long each record has waited for that."""
+class Stats:
+    """The bytes and latencies of the records that were acknowledged since this object was created."""
 
     def __init__(self) -> None:
         self._clock = SystemClock()
         self._begin_ms = self._clock.monotonic_ms()
         self._bytes = 0
-        self.waits: Counter[int] = Counter()  # ms -> how many records
+        self.latencies: Counter[int] = Counter()  # The number of records for each latency in ms.
 
-    def add(self, size: int, waited_ms: int) -> None:
+    def add(self, size: int, latency_ms: int) -> None:
         self._bytes += size
-        self.waits[waited_ms] += 1
+        self.latencies[latency_ms] += 1
 
-    def lasted_ms(self) -> int:
+    def elapsed_ms(self) -> int:
         return max(self._clock.monotonic_ms() - self._begin_ms, 1)
 
-    def line(self, what: str, digits: int, more: int) -> str:
-        """digits: behind the point of the speed. more: behind those of the times."""
-        lasted_s, count = self.lasted_ms() / 1000, self.waits.total()
-        average_ms = sum(waited_ms * each for waited_ms, each in self.waits.items()) / max(count, 1)
-        speed = f"{count / lasted_s:.{digits}f} records/sec ({self._bytes / MB / lasted_s:.2f} MB/sec)"
-        waits = f"{average_ms:.{more}f} ms avg latency, {max(self.waits, default=0):.{more}f} ms max latency"
-        return f"{count} {what} sent, {speed}, {waits}"
+    def line(self, noun: str, rate_decimals: int, latency_decimals: int) -> str:
+        """Format throughput and latency, each with the given number of decimals."""
+        elapsed_s, count = self.elapsed_ms() / 1000, self.latencies.total()
+        average_ms = sum(latency_ms * each for latency_ms, each in self.latencies.items()) / max(count, 1)
+        speed = (
+            f"{count / elapsed_s:.{rate_decimals}f} records/sec ({self._bytes / MB / elapsed_s:.2f} MB/sec)"
+        )
+        max_ms = max(self.latencies, default=0)
+        latency = (
+            f"{average_ms:.{latency_decimals}f} ms avg latency, {max_ms:.{latency_decimals}f} ms max latency"
+        )
+        return f"{count} {noun} sent, {speed}, {latency}"
 
-    def result(self, what: str) -> str:
-        found = zip(PERCENTILES, quantiles(self.waits.items(), [*PERCENTILES.values()]), strict=True)
+    def result(self, noun: str) -> str:
+        percentiles = zip(
+            PERCENTILES, quantiles(self.latencies.items(), [*PERCENTILES.values()]), strict=True
+        )
         return (
-            ", ".join([self.line(what, 6, 2), *(f"{waited_ms} ms {name}" for name, waited_ms in found)]) + "."
+            ", ".join(
+                [self.line(noun, 6, 2), *(f"{latency_ms} ms {name}" for name, latency_ms in percentiles)]
+            )
+            + "."
         )
 
 
 class LoadReport:
-    """Of a whole test, and of each `each_ms`. warmup: so many records count for the whole alone."""
+    """Prints statistics for each interval and for the whole test. The steady state excludes the first `warmup` records."""
 
-    def __init__(self, warmup: int, each_ms: int) -> None:
-        self._each_ms, self._warmup = each_ms, warmup
+    def __init__(self, warmup: int, interval_ms: int) -> None:
+        self._interval_ms, self._warmup = interval_ms, warmup
         self._failures = 0
-        self._all, self._recent = LoadTally(), LoadTally()
-        self._steady: LoadTally | None = None
+        self._all, self._recent = Stats(), Stats()
+        self._steady: Stats | None = None
         if warmup:
             rest = "Steady state results will print after the complete test summary."
             say_lines(f"Warmup first {warmup} records. {rest}")
 
     def lasted_s(self) -> float:
-        return self._all.lasted_ms() / 1000
+        return self._all.elapsed_ms() / 1000
 
     def heard(self, error: KafkaError | None, message: Message) -> None:
-        """What became of a record, as librdkafka tells it."""
+        """Handle librdkafka's delivery report for a record."""
         if error is not None:
             self._failures += 1
-            if self._failures <= MOST_TOLD:
-                note(str(failure_of(error, "a record was not written")))
+            if self._failures <= MAX_REPORTED_FAILURES:
+                note(str(failure_of(error, "cannot produce a record")))
             return
-        size, waited_ms = len(message), round((message.latency() or 0) * 1000)
-        self._all.add(size, waited_ms)
-        self._recent.add(size, waited_ms)
+        size, latency_ms = len(message), round((message.latency() or 0) * 1000)
+        self._all.add(size, latency_ms)
+        self._recent.add(size, latency_ms)
         if self._steady is not None:
-            self._steady.add(size, waited_ms)
-        elif self._warmup and self._all.waits.total() == self._warmup:
+            self._steady.add(size, latency_ms)
+        elif self._warmup and self._all.latencies.total() == self._warmup:
             say_lines("In steady state.")
-            self._steady = LoadTally()
-        if self._recent.lasted_ms() >= self._each_ms:
+            self._steady = Stats()
+        if self._recent.elapsed_ms() >= self._interval_ms:
             say_lines(self._recent.line("records", 1, 1) + ".")
-            self._recent = LoadTally()
+            self._recent = Stats()
 
     def end(self) -> None:
-        """Raises: Failed, if something was not written."""
+        """Print the totals, and raise `Failed` if any record was not written."""
         say_lines(self._all.result("records"))
         if self._steady is not None:
             say_lines(self._steady.result("steady state records"))
@@ -91,14 +101,14 @@ class LoadReport:
             raise Failed(f"{self._failures} records were not written")
 
 
-def quantiles(waits: Iterable[tuple[int, int]], wanted: Sequence[float]) -> list[int]:
-    """waits: (ms, how many records). wanted: parts of 1, in order."""
-    ordered = sorted(waits)
+def quantiles(histogram: Iterable[tuple[int, int]], fractions: Sequence[float]) -> list[int]:
+    """Return the latency at each of the ascending `fractions` of a histogram of (latency, count)."""
+    ordered = sorted(histogram)
     total = sum(count for _, count in ordered)
-    found: list[int] = []
+    latencies: list[int] = []
     passed = 0
-    for waited_ms, count in ordered:
+    for latency_ms, count in ordered:
         passed += count
-        while len(found) < len(wanted) and passed >= wanted[len(found)] * total:
-            found.append(waited_ms)
-    return found
+        while len(latencies) < len(fractions) and passed >= fractions[len(latencies)] * total:
+            latencies.append(latency_ms)
+    return latencies

@@ -1,4 +1,4 @@
-"""Moves of replicas between the disks of their broker, as `pykbroker kafka-reassign-partitions` starts and reports them."""
+"""Log directory moves for `pykbroker kafka-reassign-partitions`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from wire.messages.alter_replica_log_dirs import (
 
 
 class Replica(NamedTuple):
-    """Of a partition on a broker."""
+    """A partition's replica on one broker."""
 
     topic: str
     partition: int
@@ -28,71 +28,73 @@ class Replica(NamedTuple):
 
 
 class Where(NamedTuple):
-    """In which log directory a replica is, and where it is being moved."""
+    """The log directory of a replica, and that of its future replica during a move."""
 
     now: str | None = None
     future: str | None = None
 
 
 def places_in_log_dirs(cluster: Cluster, replicas: Iterable[Replica]) -> dict[Replica, Where]:
-    places: dict[Replica, Where] = defaultdict(Where)
+    locations: dict[Replica, Where] = defaultdict(Where)
     for node in sorted({replica.node for replica in replicas}):
         for log_dir in log_dirs_of(cluster, node):
             for topic in log_dir.topics:
                 for each in topic.partitions:
                     replica = Replica(topic.name, each.partition_index, node)
-                    field = "future" if each.is_future_key else "now"
-                    places[replica] = places[replica]._replace(**{field: log_dir.log_dir})
-    return places
+                    known, path = locations[replica], log_dir.log_dir
+                    locations[replica] = (
+                        Where(known.now, path) if each.is_future_key else Where(path, known.future)
+                    )
+    return locations
 
 
 def start(cluster: Cluster, moves: Mapping[Replica, str], timeout_ms: int) -> None:
-    """To these log directories; those of replicas that are not there yet, when they are."""
-    left = dict(moves)
+    """Start moving replicas to log directories. Retry for those that do not exist yet, until the timeout."""
+    pending = dict(moves)
     for _ in attempts(timeout_ms):
-        for replica, path in list(left.items()):
-            code = _ask(cluster, replica, path)
+        for replica, path in list(pending.items()):
+            code = _request_move(cluster, replica, path)
             if code == ErrorCode.REPLICA_NOT_AVAILABLE:
                 continue
             if code:
-                raise refusal(code, None, f"{path} for {_named(replica)}")
-            del left[replica]
+                raise refusal(code, None, f"{path} for {_format_replica(replica)}")
+            del pending[replica]
             name, number, node = replica
             say_lines(
                 f"Successfully started moving log directory to {path} for replica {name}-{number} with broker {node}"
             )
-        if not left:
+        if not pending:
             return
-    many = "s" if len(left) > 1 else ""
-    names = ",".join(map(_named, left))
-    raise Failed(f"Timed out before log directory move{many} could be started for: {names}")
+    plural = "s" if len(pending) > 1 else ""
+    names = ",".join(map(_format_replica, pending))
+    raise Failed(f"Timed out before log directory move{plural} could be started for: {names}")
 
 
-def _ask(cluster: Cluster, replica: Replica, path: str) -> int:
+def _request_move(cluster: Cluster, replica: Replica, path: str) -> int:
     topics = [
         AlterReplicaLogDirTopic(name=name, partitions=numbers)
         for name, numbers in of_topics([replica[:2]]).items()
     ]
     request = AlterReplicaLogDirsRequest(dirs=[AlterReplicaLogDir(path=path, topics=topics)])
-    answer = cluster.ask(request, replica.node)
-    return answer.results[0].partitions[0].error_code
+    response = cluster.ask(request, replica.node)
+    return response.results[0].partitions[0].error_code
 
 
-def move_in_words(replica: Replica, wanted: str, where: Where) -> str:
-    """How far a move is, as Kafka's script says it."""
+def move_in_words(replica: Replica, target: str, location: Where) -> str:
+    """Describe the status of a move, with the text of Kafka's script."""
     name = f"{replica.topic}-{replica.partition}"
-    if where.now == wanted and where.future is None:
-        return f"Reassignment of replica {_named(replica)} completed successfully."
-    if where.now is None:
+    if location.now == target and location.future is None:
+        return f"Reassignment of replica {_format_replica(replica)} completed successfully."
+    if location.now is None:
         offline = "There is likely an offline log directory on the broker."
         return f"Partition {name} is not found in any live log dir on broker {replica.node}. {offline}"
-    if where.future == wanted:
-        return f"Reassignment of replica {_named(replica)} is still in progress."
+    if location.future == target:
+        return f"Reassignment of replica {_format_replica(replica)} is still in progress."
     on_broker = f"Partition {name} on broker {replica.node}"
-    if where.future is not None:
-        return f"{on_broker} is being moved to log dir {where.future} instead of {wanted}."
-    return f"{on_broker} is not being moved from log dir {where.now} to {wanted}."
+    if location.future is not None:
+        return f"{on_broker} is being moved to log dir {location.future} instead of {target}."
+    return f"{on_broker} is not being moved from log dir {location.now} to {target}."
 
 
-def _named(replica: Replica) -> str:
+def _format_replica(replica: Replica) -> str:
     return f"{replica.topic}-{replica.partition}-{replica.node}"

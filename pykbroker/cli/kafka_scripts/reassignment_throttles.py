@@ -1,6 +1,6 @@
-"""Throttles of a reassignment: settings that keep replicas on their way from taking all of the network or of a disk.
+"""Throttles that limit the network and disk bandwidth of a reassignment.
 
-Brokers have the rate, and topics say for which of their replicas it holds: those that are read from, and those that are new.
+The rate is a broker setting. Topic settings list the replicas that it applies to: the sources and the new replicas.
 """
 
 from __future__ import annotations
@@ -15,13 +15,16 @@ from pykbroker.client.config_requests import BROKER, TOPIC, change_configs
 from pykbroker.client.partition_moves import Moving
 from pykbroker.client.topic_lookup import of_topics
 
-BETWEEN_BROKERS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
-BETWEEN_DISKS = "replica.alter.log.dirs.io.max.bytes.per.second"
-OF_TOPICS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+REPLICATION_RATE_CONFIGS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+LOG_DIR_RATE_CONFIG = "replica.alter.log.dirs.io.max.bytes.per.second"
+THROTTLED_REPLICAS_CONFIGS = (
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+)
 
 
 class Move(NamedTuple):
-    """Brokers that have a partition, and those that are to get it."""
+    """The brokers that have a partition, and those that will receive it."""
 
     sources: frozenset[int]
     destinations: frozenset[int]
@@ -29,18 +32,18 @@ class Move(NamedTuple):
 
 def moves_of(
     plan: Mapping[Place, Sequence[int]],
-    now: Mapping[Place, Sequence[int]],
-    moving: Mapping[Place, Moving],
+    assignment: Mapping[Place, Sequence[int]],
+    active: Mapping[Place, Moving],
 ) -> dict[Place, Move]:
-    """Of the plan, and of what is moving already."""
-    found = {
-        place: Move(frozenset(each.replicas) - {*each.adding}, frozenset(each.adding))
-        for place, each in moving.items()
+    """Combine the moves of the plan with those that are already active."""
+    moves = {
+        partition: Move(frozenset(each.replicas) - {*each.adding}, frozenset(each.adding))
+        for partition, each in active.items()
     }
-    for place, replicas in plan.items():
-        sources = found[place].sources if place in found else frozenset(now.get(place, ()))
-        found[place] = Move(sources, frozenset(replicas) - sources)
-    return found
+    for partition, replicas in plan.items():
+        sources = moves[partition].sources if partition in moves else frozenset(assignment.get(partition, ()))
+        moves[partition] = Move(sources, frozenset(replicas) - sources)
+    return moves
 
 
 def throttle(cluster: Cluster, moves: Mapping[Place, Move], bytes_per_s: int) -> None:
@@ -49,15 +52,17 @@ def throttle(cluster: Cluster, moves: Mapping[Place, Move], bytes_per_s: int) ->
             sorted(f"{number}:{node}" for number in numbers for node in moves[topic, number][side])
             for side in (0, 1)
         )
-        change_configs(cluster, TOPIC, topic, dict(zip(OF_TOPICS, map(",".join, sides), strict=True)))
+        change_configs(
+            cluster, TOPIC, topic, dict(zip(THROTTLED_REPLICAS_CONFIGS, map(",".join, sides), strict=True))
+        )
     for node in sorted({node for move in moves.values() for side in move for node in side}):
-        change_configs(cluster, BROKER, str(node), dict.fromkeys(BETWEEN_BROKERS, str(bytes_per_s)))
+        change_configs(cluster, BROKER, str(node), dict.fromkeys(REPLICATION_RATE_CONFIGS, str(bytes_per_s)))
     say_lines(f"The inter-broker throttle limit was set to {bytes_per_s} B/s")
 
 
 def throttle_disks(cluster: Cluster, nodes: Iterable[int], bytes_per_s: int) -> None:
     for node in sorted(nodes):
-        change_configs(cluster, BROKER, str(node), {BETWEEN_DISKS: str(bytes_per_s)})
+        change_configs(cluster, BROKER, str(node), {LOG_DIR_RATE_CONFIG: str(bytes_per_s)})
     say_lines(f"The replica-alter-dir throttle limit was set to {bytes_per_s} B/s")
 
 
@@ -65,7 +70,9 @@ def clear_throttles(cluster: Cluster, topics: Sequence[str]) -> None:
     nodes = cluster.nodes()
     say_lines(f"Clearing broker-level throttles on broker{'s'[: len(nodes) - 1]} {','.join(map(str, nodes))}")
     for node in nodes:
-        change_configs(cluster, BROKER, str(node), dict.fromkeys([*BETWEEN_BROKERS, BETWEEN_DISKS]))
+        change_configs(
+            cluster, BROKER, str(node), dict.fromkeys([*REPLICATION_RATE_CONFIGS, LOG_DIR_RATE_CONFIG])
+        )
     say_lines(f"Clearing topic-level throttles on topic{'s'[: len(topics) - 1]} {','.join(topics)}")
     for topic in topics:
-        change_configs(cluster, TOPIC, topic, dict.fromkeys(OF_TOPICS))
+        change_configs(cluster, TOPIC, topic, dict.fromkeys(THROTTLED_REPLICAS_CONFIGS))

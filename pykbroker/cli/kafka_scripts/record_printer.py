@@ -1,4 +1,4 @@
-"""Prints records as Kafka's console consumers do: until there were enough, or nothing came for too long."""
+"""The output loop of the console consumers, which ends at --max-messages or --timeout-ms."""
 
 from __future__ import annotations
 
@@ -23,104 +23,116 @@ from pykbroker.machine.clock import SystemClock
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import Received, Source
 
-AS_TEXT = "DefaultMessageFormatter", "LoggingMessageFormatter"
-LONGEST_START_MS = 15_000
-NOTHING = "NoOpMessageFormatter"
+TEXT_FORMATTERS = "DefaultMessageFormatter", "LoggingMessageFormatter"
+MAX_STARTUP_MS = 15_000
+NO_OP_FORMATTER = "NoOpMessageFormatter"
 
 
 class Printed(Options):
-    """What both of Kafka's console consumers can be told of what is printed, and when it ends."""
+    """The options that both console consumers have for formatting and for stopping."""
 
-    most: int = option("--max-messages N", "Stop after so many.", default=-1)
-    timeout_ms: int = option("MS", "Stop when nothing comes for so long.", default=-1)
-    shown: tuple[str, ...] = option(
+    max_messages: int = option("--max-messages N", "Stop after N records.", default=-1)
+    timeout_ms: int = option("MS", "Stop when no record arrives for this long.", default=-1)
+    formatter_properties: tuple[str, ...] = option(
         "--property --formatter-property NAME=VALUE",
-        f"What is printed: {', '.join(name for name in PRINTED if name.startswith('print.'))} and more.",
+        f"A formatter property, such as {', '.join(name for name in PRINTED if name.startswith('print.'))}.",
     )
-    formatter_config: str | None = option("FILE", "Properties for --property.")
-    key_deserializer: str | None = option("CLASS", "Such as LongDeserializer.")
+    formatter_config: str | None = option("FILE", "A properties file for the formatter.")
+    key_deserializer: str | None = option("CLASS", "A deserializer such as LongDeserializer.")
     value_deserializer: str | None = option("CLASS")
     formatter: str = option(
-        "CLASS", "Or OffsetsMessageFormatter and others for Kafka's own topics.", usual=AS_TEXT[0]
+        "CLASS",
+        "The formatter. Internal topics have their own, such as OffsetsMessageFormatter.",
+        usual=TEXT_FORMATTERS[0],
     )
-    says_end: bool = flag("Say when it is over.", "--enable-systest-events")
+    systest_events: bool = flag("Print shutdown_complete at the end.", "--enable-systest-events")
 
     def line_of(self) -> Callable[[Received], bytes] | None:
-        """What makes a line of a record, or raises Failed where it is not for such a one. None: nothing is printed."""
+        """Return a function that formats a record or raises `Failed`. Return None for NoOpMessageFormatter."""
         from pykbroker.cli.kafka_scripts.stored_json import FORMATTERS, stored_line
 
-        kind = self.formatter.replace("$", ".").rpartition(".")[2]  # Kafka 3 had some inside other classes
-        if kind == NOTHING:
+        # Some formatters are nested classes in Kafka 3.
+        kind = self.formatter.replace("$", ".").rpartition(".")[2]
+        if kind == NO_OP_FORMATTER:
             return None
         if kind in FORMATTERS:
             return partial(stored_line, kind)
-        if kind not in (*AS_TEXT, *SCHEMA_FORMATTERS):
-            known = ", ".join([*AS_TEXT, NOTHING, *SCHEMA_FORMATTERS, *FORMATTERS])
-            raise Failed(f"--formatter {self.formatter}: without Java there are only {known}", exit_code=2)
-        printed = properties_given(
+        if kind not in (*TEXT_FORMATTERS, *SCHEMA_FORMATTERS):
+            known = ", ".join([*TEXT_FORMATTERS, NO_OP_FORMATTER, *SCHEMA_FORMATTERS, *FORMATTERS])
+            raise Failed(
+                f"--formatter {self.formatter}: without Java, the only formatters are {known}", exit_code=2
+            )
+        properties = properties_given(
             "--property",
-            self.shown,
+            self.formatter_properties,
             "--formatter-config",
             self.formatter_config,
             FORMATTER_DEFAULTS if kind in SCHEMA_FORMATTERS else PRINTED,
         )
-        given = {"key.deserializer": self.key_deserializer, "value.deserializer": self.value_deserializer}
-        printed |= {name: value for name, value in given.items() if value is not None}
+        deserializers = {
+            "key.deserializer": self.key_deserializer,
+            "value.deserializer": self.value_deserializer,
+        }
+        properties |= {name: value for name, value in deserializers.items() if value is not None}
         return (SchemaFormatter if kind in SCHEMA_FORMATTERS else Formatter)(
-            printed, sys.stdout.isatty()
+            properties, sys.stdout.isatty()
         ).line_of
 
 
 class Silence:
-    """Whether nothing comes for too long. To reach the partitions may take its time."""
+    """Detects that no record has arrived for `timeout_ms`, or never if that is negative.
 
-    def __init__(self, longest_ms: int) -> None:
-        """longest_ms: below 0: it may last for ever."""
-        self._longest_ms = longest_ms
+    The timer starts once the consumer is fetching, or after MAX_STARTUP_MS at the latest.
+    """
+
+    def __init__(self, timeout_ms: int) -> None:
+        self._timeout_ms = timeout_ms
         self._clock = SystemClock()
         self._begin_ms = self._since_ms = self._clock.monotonic_ms()
 
-    def is_too_long(self, source: Source, found: Sequence[Received]) -> bool:
+    def is_too_long(self, source: Source, records: Sequence[Received]) -> bool:
         now_ms = self._clock.monotonic_ms()
-        if found or not (source.is_reading or now_ms - self._begin_ms >= LONGEST_START_MS):
+        if records or not (source.is_reading or now_ms - self._begin_ms >= MAX_STARTUP_MS):
             self._since_ms = now_ms
-        return not found and 0 <= self._longest_ms <= now_ms - self._since_ms
+        return not records and 0 <= self._timeout_ms <= now_ms - self._since_ms
 
 
 def print_all(
     source: Source,
-    line_of: Callable[[Received], bytes] | None,
-    printed: Printed,
+    format_record: Callable[[Received], bytes] | None,
+    output: Printed,
     on_error: Callable[[Received], object] | None,
 ) -> None:
-    """on_error: what is done with a record that cannot be printed, and then it goes on; None: it ends."""
-    silence = Silence(printed.timeout_ms)
+    """Print records until a limit is reached. A record that cannot be formatted goes to `on_error`, or raises if that
+    is None.
+    """
+    idle_timeout = Silence(output.timeout_ms)
     count = 0
     try:
-        while count != printed.most:
-            found = source.more()
-            if silence.is_too_long(source, found):
+        while count != output.max_messages:
+            records = source.more()
+            if idle_timeout.is_too_long(source, records):
                 break
-            for place, each in enumerate(found):
-                if count == printed.most:
-                    source.give_back(found[place:])
-                    found = found[:place]
+            for index, each in enumerate(records):
+                if count == output.max_messages:
+                    source.give_back(records[index:])
+                    records = records[:index]
                     break
                 count += 1
                 try:
-                    line = b"" if line_of is None else line_of(each)
+                    line = b"" if format_record is None else format_record(each)
                 except Failed as error:
                     if on_error is None:
-                        source.done(found[:place])
+                        source.done(records[:index])
                         raise
                     note(f"Error processing message, skipping this message: {error}")
                     on_error(each)
                     continue
                 sys.stdout.buffer.write(line)
             sys.stdout.buffer.flush()
-            source.done(found)
+            source.done(records)
     finally:
         note(f"Processed a total of {count} messages")
         source.close()
-        if printed.says_end:
+        if output.systest_events:
             click.echo("shutdown_complete")

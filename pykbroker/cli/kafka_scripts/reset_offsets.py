@@ -1,4 +1,4 @@
-"""`--reset-offsets` of Kafka's scripts about groups."""
+"""The `--reset-offsets` action of the group scripts."""
 
 from __future__ import annotations
 
@@ -20,30 +20,30 @@ from pykbroker.text.times import time_of
 from pykbroker.text.words import counted
 
 if TYPE_CHECKING:
-    from pykbroker.cli.kafka_scripts.group_script import Given, Kind
+    from pykbroker.cli.kafka_scripts.group_options import Given, Kind
     from pykbroker.client.offset_reset import Step
     from pykbroker.client.offset_target import Target
 
 TARGETS = ("to_earliest", "to_latest", "to_current", "to_offset", "shift_by", "to_datetime", "by_duration")
 DURATION = re.compile(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?", re.IGNORECASE)
-RESET_HEADS = ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]
+RESET_HEADINGS = ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]
 HEADER = re.compile(r"(group,)?topic,partition,((new|current)[-_ ])?offset", re.IGNORECASE)
 COLUMNS = "give TOPIC,PARTITION,OFFSET, or GROUP before them"
 
 
-def check_reset(kind: Kind, given: Given, scope: Mapping[str, object]) -> None:
-    """scope: options of which one says what is reset, unless a file does, with their values."""
-    targets = {name: getattr(given, name) for name in (*TARGETS, "from_file") if hasattr(given, name)}
+def check_reset(kind: Kind, opts: Given, scope: Mapping[str, object]) -> None:
+    """Validate the options of a reset. `scope` has the options that select topics; without --from-file, one is required."""
+    targets = {name: getattr(opts, name) for name in (*TARGETS, "from_file") if hasattr(opts, name)}
     if sum(value not in (None, False) for value in targets.values()) != 1:
         known = ", ".join(f"--{name.replace('_', '-')}" for name in targets)
         raise Failed(f"--reset-offsets needs exactly one of: {known}")
-    if given.dry_run and given.execute:
-        raise Failed("--dry-run and --execute exclude each other")
-    if not (given.dry_run or given.execute):
+    if opts.dry_run and opts.execute:
+        raise Failed("--dry-run and --execute are mutually exclusive")
+    if not (opts.dry_run or opts.execute):
         if kind.is_newer:
             raise Failed("--reset-offsets takes the option --execute or --dry-run")
         note("WARN: No action will be performed as the --execute option is missing.")
-    if given.from_file is None and not any(scope.values()):
+    if opts.from_file is None and not any(scope.values()):
         raise Failed(f"One of the reset scopes should be defined: {', '.join(scope)}")
 
 
@@ -51,10 +51,10 @@ def reset_offsets(
     cluster: Cluster,
     kind: Kind,
     names: Mapping[str, int],
-    given: Given,
+    opts: Given,
     topics: Sequence[str],
 ) -> int:
-    """The exit code. A group that is at work is left out."""
+    """Plan the reset, apply it with --execute, and return the exit code. A group with members is skipped with an error."""
     from pykbroker.client.group_descriptions import groups_if_any, who_is_in
     from pykbroker.client.group_offsets import set_offsets
     from pykbroker.client.offset_reset import planned, planned_each
@@ -62,8 +62,8 @@ def reset_offsets(
     groups = groups_if_any(cluster, names)
     if others := [name for name, each in groups.items() if each.protocol_type not in kind.protocol_types]:
         raise Failed(f"Group {others[0]} is not a {kind.noun.lower()} group.")
-    target = None if given.from_file else said_target(given)
-    offsets = offsets_of(given.from_file, names) if given.from_file else {}
+    target = None if opts.from_file else parse_target(opts)
+    offsets = read_offsets(opts.from_file, names) if opts.from_file else {}
     code = 0
     plans: dict[str, Sequence[Step]] = {}
     for name in names:
@@ -85,11 +85,11 @@ def reset_offsets(
     for name, steps in plans.items():
         for step in steps:
             if step.is_behind_all:
-                place = f"Partition {step.place[1]} from topic {step.place[0]}"
-                say_lines(f"Warn: {place} is empty. Falling back to latest known offset.")
-        if given.execute and steps:
+                partition = f"Partition {step.place[1]} from topic {step.place[0]}"
+                say_lines(f"Warn: {partition} is empty. Falling back to latest known offset.")
+        if opts.execute and steps:
             set_offsets(cluster, name, {step.place: step.new for step in steps}, kind.protocol_types[0])
-    print_plans(plans, given.export)
+    print_plans(plans, opts.export)
     return code
 
 
@@ -100,15 +100,15 @@ def print_plans(plans: Mapping[str, Sequence[Step]], as_csv: bool) -> None:
         csv.writer(text, lineterminator="\n").writerows(row[len(plans) == 1 :] for row in rows)
         say_lines(text.getvalue())
     elif plans:
-        print_rows(RESET_HEADS, rows)
+        print_rows(RESET_HEADINGS, rows)
 
 
-def said_target(given: Given) -> Target:
+def parse_target(opts: Given) -> Target:
     from pykbroker.client.offset_target import Target
     from pykbroker.client.topic_lookup import EARLIEST, LATEST
 
     name, value = next(
-        (name, getattr(given, name)) for name in TARGETS if getattr(given, name, None) not in (None, False)
+        (name, getattr(opts, name)) for name in TARGETS if getattr(opts, name, None) not in (None, False)
     )
     now_ms = SystemClock().now_ms()
     if name == "to_datetime":
@@ -117,10 +117,10 @@ def said_target(given: Given) -> Target:
         except ValueError as error:
             raise Failed(f"--to-datetime {value}: {error}") from None
     if name == "by_duration":
-        found = DURATION.fullmatch(value)
-        if found is None or not any(found.groups()):
+        match = DURATION.fullmatch(value)
+        if match is None or not any(match.groups()):
             raise Failed(f"--by-duration {value}: give a duration such as P7D or PT1H30M")
-        days, hours, minutes, seconds = (float(part or 0) for part in found.groups())
+        days, hours, minutes, seconds = (float(part or 0) for part in match.groups())
         return Target(time=now_ms - int((((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000))
     return {
         "to_earliest": Target(time=EARLIEST),
@@ -131,7 +131,7 @@ def said_target(given: Given) -> Target:
     }[name]
 
 
-def offsets_of(path: str, names: Collection[str]) -> dict[str, dict[Place, int]]:
+def read_offsets(path: str, names: Collection[str]) -> dict[str, dict[Place, int]]:
     """Read each group's offsets from a file of [GROUP,]TOPIC,PARTITION,OFFSET. A line without a group is for all `names`."""
     offsets: dict[str, dict[Place, int]] = {}
     numeric_topic_line = None

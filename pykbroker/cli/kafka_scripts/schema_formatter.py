@@ -40,14 +40,16 @@ class SchemaFormatter(Formatter):
         )
         self._id_separator = properties["schema.id.separator"].encode()
 
-    def _key_text(self, found: Received) -> bytes:
-        return self._json("key", found.key, found) if self._uses_schema["key"] else super()._key_text(found)
-
-    def _value_text(self, found: Received) -> bytes:
+    def _key_text(self, record: Received) -> bytes:
         return (
-            self._json("value", found.value, found)
+            self._json("key", record.key, record) if self._uses_schema["key"] else super()._key_text(record)
+        )
+
+    def _value_text(self, record: Received) -> bytes:
+        return (
+            self._json("value", record.value, record)
             if self._uses_schema["value"]
-            else super()._value_text(found)
+            else super()._value_text(record)
         )
 
     def _json(self, part: str, data: bytes | None, record: Received) -> bytes:

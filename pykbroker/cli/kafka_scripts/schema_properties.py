@@ -36,7 +36,7 @@ CLIENT_DEFAULTS = {
     "schema.registry.basic.auth.user.info": "",
     "bearer.auth.credentials.source": "",
     "bearer.auth.token": "",
-    "avro.use.logical.type.converters": "false",  # it changes Java's objects, and not the bytes
+    "avro.use.logical.type.converters": "false",  # This affects only Java objects, not the bytes.
     **{PREFIX + name: "" for name in TLS_NAMES},
     "schema.registry.ssl.endpoint.identification.algorithm": "https",
 }
@@ -58,7 +58,8 @@ READER_DEFAULTS = {
     "auto.register": "",
     "auto.register.schemas": "true",
     "use.latest.version": "false",
-    "latest.compatibility.strict": "true",  # with use.latest.version, lines are read with that schema itself
+    # With use.latest.version, lines are parsed with the latest schema itself.
+    "latest.compatibility.strict": "true",
     "normalize.schemas": "false",
 }
 SCHEMA_READERS = {
@@ -157,7 +158,7 @@ def schema_serializer(
 def given_schema(
     source: SchemaSource, properties: Properties, schema_type: str, part: str
 ) -> Document | None:
-    """Return the schema that the properties give by ID, as text or as a file. Raises: ValueError."""
+    """Return the schema that the properties give by ID, as text or as a file."""
     from pykbroker.registry.values.source import schema_document
     from pykbroker.text.files import read_text
 
@@ -180,7 +181,7 @@ def given_schema(
 
 
 def subject_name(properties: Properties, topic: str, part: str, record: Callable[[], str]) -> str:
-    """Apply the subject name strategy. `record` returns the name of the schema's type. Raises: ValueError."""
+    """Apply the subject name strategy. `record` returns the name of the schema's type."""
     strategy = properties[f"{part}.subject.name.strategy"] or "TopicNameStrategy"
     pattern = SUBJECT_FORMATS.get(strategy.rpartition(".")[2])
     if pattern is None:
@@ -189,7 +190,7 @@ def subject_name(properties: Properties, topic: str, part: str, record: Callable
 
 
 def record_name(source: SchemaSource, document: Document | None, message_type: str | None) -> str:
-    """Return the name for the record name strategies. Raises: ValueError."""
+    """Return the name for the record name strategies."""
     name = message_type or (None if document is None else type_name(source.parse(document)))
     if name is None:
         raise ValueError("this subject name strategy needs a schema with a record name, a message or a title")

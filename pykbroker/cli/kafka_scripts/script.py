@@ -1,8 +1,8 @@
-"""What the commands have in common that take the options of Kafka's scripts and print their lines.
+"""Option parsing and output helpers for the stand-ins for Kafka's scripts.
 
-    @script("pykbroker kafka-topics --list", actions={"list": "List topics.", "create": "Make a topic."})
+    @script("pykbroker kafka-topics --list", actions={"list": "List topics.", "create": "Create a topic."})
 
-reads options as Kafka's scripts do, and refuses those that say nothing for the action that was chosen.
+declares a command that parses options as Kafka's scripts do, and rejects those that do not apply to the chosen action.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T", str, str | None)
 
 WIDTH = 15
-"""The least of a column."""
 
 
 class Script(Command):
-    """A command in place of a script of Kafka's. Whatever fails has the exit code 1.
+    """A stand-in for a Kafka script. Every failure exits with 1.
 
-    actions: what it can do -> help. Each is an option, of which one has to be given, and the function gets its name as
-    `action`; or else an argument of that name says what to do. Options tell for which of them they are (`only_for`).
+    `actions` maps action names to their help. Each becomes a flag. Exactly one must be given, and the function receives
+    its name as `action`. A script without `actions` can have an `action` argument instead. An option lists the actions
+    that it applies to in `only_for`.
     """
 
     def __init__(
@@ -60,15 +60,15 @@ class Script(Command):
             rest = super().parse_args(ctx, self.spelled_out(ctx, args))
             self.check_action(ctx)
         except click.UsageError as error:
-            error.exit_code = 1  # type: ignore[misc]  # of this one alone
+            error.exit_code = 1  # type: ignore[misc]  # Only this instance changes.
             raise
         return rest
 
     def spelled_out(self, ctx: click.Context, args: Sequence[str]) -> list[str]:
-        """Options may have one dash. Raises: UsageError for one that is given twice, where one counts."""
+        """Expand long options that have one dash, and reject a single-valued option that is repeated."""
         options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
         known = {name: option for option in options for name in option.opts}
-        found: list[str] = []
+        normalized: list[str] = []
         seen = set()
         rest = [*reversed(args)]
         while rest:
@@ -76,16 +76,16 @@ class Script(Command):
             if name not in known and f"-{name}" in known:
                 name = f"-{name}"
             option = known.get(name)
-            found.append(name + equals + value)
+            normalized.append(name + equals + value)
             if option is None or option.is_flag:
                 continue
-            may_stand_alone = isinstance(option.flag_value, str)
-            if rest and not equals and not (may_stand_alone and rest[-1].startswith("-")):
-                found.append(rest.pop())
+            has_optional_value = isinstance(option.flag_value, str)
+            if rest and not equals and not (has_optional_value and rest[-1].startswith("-")):
+                normalized.append(rest.pop())
             if option in seen and not option.multiple:
-                raise click.UsageError(f"{name} is given twice, and takes one value.", ctx)
+                raise click.UsageError(f"{name} can be given only once.", ctx)
             seen.add(option)
-        return found
+        return normalized
 
     def check_action(self, ctx: click.Context) -> None:
         chosen = [name for name in self.actions if ctx.params.pop(name.replace("-", "_"))]
@@ -93,14 +93,14 @@ class Script(Command):
             ctx.params["action"] = chosen[0] if len(chosen) == 1 else None
         action, dashes = ctx.params.get("action"), "--" if self.actions else ""
         if action is None:
-            return  # `invoke` tells it
+            return  # `invoke` reports the missing action.
         for option in self.params:
-            fitting = option.only_for if isinstance(option, ScriptOption) else []
+            allowed = option.only_for if isinstance(option, ScriptOption) else []
             is_given = ctx.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
-            if is_given and fitting and action not in fitting:
-                *named, other = (f"{dashes}{name}" for name in (*fitting, action))
+            if is_given and allowed and action not in allowed:
+                *named, other = (f"{dashes}{name}" for name in (*allowed, action))
                 raise click.UsageError(
-                    f"{option.opts[0]} is for {' and '.join(named)}, and not for {other}.", ctx
+                    f"{option.opts[0]} applies only to {', '.join(named)}, not to {other}.", ctx
                 )
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -117,25 +117,25 @@ class Script(Command):
 def script(
     *examples: str, cls: type[Command] = Script, **more: Any
 ) -> Callable[[Callable[..., Any]], Command]:
-    """Its function has the script's name; the docstring tells what that does, where the name does not."""
+    """Make a command from a function that has the script's name. Its docstring starts the help."""
 
     def decorate(task: Callable[..., Any]) -> Command:
-        does = f"Do as {task.__name__.replace('_', '-')}.sh does."
-        help = f"{does}\n\n{cleandoc(task.__doc__ or '')}"
+        name = task.__name__.replace("_", "-")
+        help = f"{cleandoc(task.__doc__ or '')}\n\nThis command is a stand-in for {name}.sh."
         return click.command(cls=cls, examples=examples, help=help, **more)(task)
 
     return decorate
 
 
 class ScriptOutcome:
-    """exit_code: 1 after a failure."""
+    """The exit code of a `print_failure` block."""
 
     exit_code = 0
 
 
 @contextmanager
 def told_as(prefix: str) -> Iterator[ScriptOutcome]:
-    """A failure inside is printed where the script prints it: on standard output, behind these words."""
+    """Catch `Failed` and print it as Kafka's scripts do: on standard output, after `prefix`."""
     outcome = ScriptOutcome()
     try:
         yield outcome
@@ -145,7 +145,7 @@ def told_as(prefix: str) -> Iterator[ScriptOutcome]:
 
 
 def refuse_action(action: str, reasons: Mapping[str, str]) -> None:
-    """reasons: action of Kafka's script -> why there is none here."""
+    """Fail if `action` is one of the unsupported actions in `reasons`."""
     if action in reasons:
         raise Failed(f"{action}: {reasons[action]}")
 
@@ -153,10 +153,13 @@ def refuse_action(action: str, reasons: Mapping[str, str]) -> None:
 def unused(
     *names: str, flags: Sequence[str] = (), why: str = "", is_refused: bool = False
 ) -> Callable[[F], F]:
-    """Options of a script that change nothing here: they are taken, so that a script goes on. Each with its other names
-    behind it and blanks between them. why: whoever gives one is told. is_refused: it matters, so nothing is done."""
+    """Declare hidden options that Kafka's script has and that have no effect here.
 
-    def tell(context: click.Context, option: click.Parameter, given: str | bool | None) -> None:
+    Each entry of `names` and `flags` is an option with its aliases, separated by spaces. If the user gives one,
+    `reason` is printed as a warning, or as an error if `is_rejected` is set.
+    """
+
+    def on_option(context: click.Context, option: click.Parameter, given: str | bool | None) -> None:
         if given and is_refused:
             raise click.UsageError(f"{option.opts[0]}: {why}", context)
         if given and why:
@@ -165,16 +168,16 @@ def unused(
     def decorate(task: F) -> F:
         for name in (*names, *flags):
             task = click.option(
-                *name.split(), is_flag=name in flags, hidden=True, expose_value=False, callback=tell
+                *name.split(), is_flag=name in flags, hidden=True, expose_value=False, callback=on_option
             )(task)
         return task
 
     return decorate
 
 
-def print_rows(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """None stands there as a dash."""
-    lines = [[*heads], *([cell_of(cell) for cell in row] for row in rows)]
+def print_rows(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    """Print a table, with a dash in each empty cell."""
+    lines = [[*headings], *([cell_of(cell) for cell in row] for row in rows)]
     widths = [max(WIDTH, *map(len, column)) for column in zip(*lines, strict=True)]
     say_lines("")
     for line in lines:
@@ -186,17 +189,17 @@ def cell_of(value: object) -> str:
 
 
 def principal_parts(text: str) -> tuple[str, str]:
-    """User:NAME as its two parts."""
+    """Split a principal such as User:alice into its type and name."""
     kind, colon, name = text.strip().partition(":")
     if not (kind and colon and name):
         raise Failed(
-            f"expected a string in format principalType:principalName but got {text}; give User:{text}"
+            f"expected a string in format principalType:principalName but got {text}; use User:{text}"
         )
     return kind, name
 
 
 def properties_of(option: str, path: str | None) -> Mapping[str, str]:
-    """Of a file; None: there is none."""
+    """Read a properties file, if `path` is not None."""
     if path is None:
         return {}
     try:
@@ -206,18 +209,20 @@ def properties_of(option: str, path: str | None) -> Mapping[str, str]:
 
 
 def properties_given(
-    option: str, typed: Sequence[str], file_option: str, path: str | None, known: Mapping[str, T]
+    option: str, assignments: Sequence[str], file_option: str, path: str | None, defaults: Mapping[str, T]
 ) -> dict[str, T | str]:
-    """known: with their defaults. What was typed comes before what the file has."""
-    found = dict(known)
-    for where, given in (
+    """Merge the defaults, the file and the command line, in rising precedence. Reject a property that has no default."""
+    merged = dict(defaults)
+    for source, given in (
         (file_option, properties_of(file_option, path)),
-        (option, dict(pairs(option, typed))),
+        (option, dict(pairs(option, assignments))),
     ):
-        if unknown := sorted(given.keys() - known.keys()):
-            raise Failed(f"{where} {unknown[0]}: not served here; there are {', '.join(known)}")
-        found |= given
-    return found
+        if unknown := sorted(given.keys() - defaults.keys()):
+            raise Failed(
+                f"{source} {unknown[0]}: not supported; the supported properties are {', '.join(defaults)}"
+            )
+        merged |= given
+    return merged
 
 
 def said_yes(name: str, text: str | None) -> bool:
@@ -228,7 +233,7 @@ def said_yes(name: str, text: str | None) -> bool:
 
 
 def java_error(code: int, message: str | None = None) -> str:
-    """An error as Kafka's scripts print it: the name of its exception, and its text."""
+    """Format an error as Kafka's scripts do: the Java exception's name, and the message."""
     return f"{java_exception(code)}: {message or error_of(code).meaning}"
 
 
@@ -242,7 +247,7 @@ def java_text(text: str | None) -> str:
 
 
 def java_number(number: float) -> str:
-    """As Java prints it. A double is 1000.0, but 1.0E7."""
+    """Format a number as Java does. For example, doubles are 1000.0 and 1.0E7."""
     if isinstance(number, int) or number == 0 or 1e-3 <= abs(number) < 1e7:
         return repr(number)
     if not isfinite(number):

@@ -1,7 +1,8 @@
-"""Records of __consumer_offsets, __transaction_state and __share_group_state in JSON, with Kafka's names.
+"""JSON output for the records of __consumer_offsets, __transaction_state and __share_group_state, with Kafka's field
+names.
 
-kafka-dump-log.sh prints what `texts_of` has, and Kafka's formatters for console consumers a line of JSON for each record.
-Kafka puts no end behind such a line; here it has one.
+`dump_key_and_value` imitates kafka-dump-log.sh, and `format_internal_record` the console consumer's formatters. Unlike
+those, it ends each record with a newline.
 
     {"key":{"type":1,"data":{"group":"readers","topic":"orders","partition":0}},"value":{"version":3,"data":{"offset":7,...
 """
@@ -36,9 +37,12 @@ if TYPE_CHECKING:
     from pykbroker.client.record_receiver import Received
 
 OFFSETS, TRANSACTIONS, SHARE_STATES = "offsets", "transactions", "share states"
-"""What a topic holds."""
+"""The internal topics."""
 
-OF_CONSUMERS = {"subscription": ConsumerProtocolSubscription, "assignment": ConsumerProtocolAssignment}
+CONSUMER_PROTOCOL_FIELDS = {
+    "subscription": ConsumerProtocolSubscription,
+    "assignment": ConsumerProtocolAssignment,
+}
 
 
 class StoredMessages(NamedTuple):
@@ -48,70 +52,75 @@ class StoredMessages(NamedTuple):
 
 @cache
 def stored_messages(topic: str) -> Mapping[int, StoredMessages]:
-    """By the number with which a key begins."""
+    """Return a topic's key and value schemas, by the record type with which a key starts."""
     modules: dict[str, tuple[ModuleType, ...]] = {
         OFFSETS: (offset_commit, group_metadata, consumer_groups, share_groups, streams_groups),
         TRANSACTIONS: (transaction_log,),
         SHARE_STATES: (share_state,),
     }
-    found = [each for module in modules[topic] for each in vars(module).values() if isinstance(each, Message)]
-    values = {each.key: each for each in found if each.kind == "value"}
+    messages = [
+        each for module in modules[topic] for each in vars(module).values() if isinstance(each, Message)
+    ]
+    values = {each.key: each for each in messages if each.kind == "value"}
     return {
         number: StoredMessages(each, values[each.key])
-        for each in found
+        for each in messages
         if each.kind == "key"
         for number in range(each.versions.first, each.versions.last + 1)
     }
 
 
 def texts_of(topic: str, key: bytes, value: bytes | None) -> tuple[str, str]:
-    """Of a record's key and value. Raises: WireError."""
+    """Return a record's key and value as text, or raise WireError."""
     number = prefix(key)
-    known = stored_messages(topic).get(number)
-    if known is None:
+    schemas = stored_messages(topic).get(number)
+    if schemas is None:
         return f"unknown::{number}", "<DELETE>" if value is None else ""
-    told = text({"type": str(number), "data": message_json(known.key, number, key)})
+    key_json = compact_json({"type": str(number), "data": message_json(schemas.key, number, key)})
     if value is None:
-        return told, "<DELETE>"
+        return key_json, "<DELETE>"
     version = prefix(value)
-    data = message_json(known.value, version, value)
+    data = message_json(schemas.value, version, value)
     if data.get("protocolType") == "consumer":
         for member in data["members"]:
-            member |= {name: of_consumer(message, member[name]) for name, message in OF_CONSUMERS.items()}
-    return told, text({"version": str(version), "data": data})
+            member |= {
+                name: consumer_protocol_json(message, member[name])
+                for name, message in CONSUMER_PROTOCOL_FIELDS.items()
+            }
+    return key_json, compact_json({"version": str(version), "data": data})
 
 
-def text(data: object) -> str:
+def compact_json(data: object) -> str:
     return json.dumps(data, separators=(",", ":"), ensure_ascii=False)
 
 
 def message_json(message: Message, version: int, data: bytes) -> dict[str, Any]:
-    """What stands behind the number with which it begins. Raises: WireError."""
+    """Decode a key or value, which starts after its two-byte type or version."""
     return fields_json(message.parse(version, data, 2)[0], message, version)
 
 
 def fields_json(value: Any, group: Group, version: int) -> dict[str, Any]:
-    """By Kafka's names. Tagged fields with their default are left out."""
-    found = {}
+    """Convert a struct to JSON with Kafka's field names. Tagged fields with their default value are omitted."""
+    fields = {}
     for field in group.fields:
         content = getattr(value, field.name)
         if version in field.versions and not (field.tag is not None and is_default(content, field)):
             name = field.kafka_name[:1].lower() + field.kafka_name[1:]
-            found[name] = plain(content, field.type, version)
+            fields[name] = value_json(content, field.type, version)
             if field.name == "transaction_status" and content in BY_NUMBER:
-                found[name] = BY_NUMBER[content].label
-    return found
+                fields[name] = BY_NUMBER[content].label
+    return fields
 
 
 def is_default(content: Any, field: Field) -> bool:
     return bool(content == field.default) or (isinstance(content, list | tuple) and not content)
 
 
-def plain(content: Any, kind: Any, version: int) -> Any:
+def value_json(content: Any, kind: Any, version: int) -> Any:
     if content is None:
         return None
     if isinstance(kind, Array):
-        return [plain(each, kind.element, version) for each in content]
+        return [value_json(each, kind.element, version) for each in content]
     if isinstance(kind, Group):
         return fields_json(content, kind, version)
     if kind is Uuid:
@@ -119,13 +128,13 @@ def plain(content: Any, kind: Any, version: int) -> Any:
     return b64encode(content).decode() if isinstance(content, bytes | memoryview) else content
 
 
-def of_consumer(message: Message, told: str) -> Any:
-    """What a member and its leader have told by the protocol of consumers; as it is, where it cannot be read."""
-    data = b64decode(told)
+def consumer_protocol_json(message: Message, encoded: str) -> Any:
+    """Decode a member's subscription or assignment from Base64, or return it unchanged if it is malformed."""
+    data = b64decode(encoded)
     try:
         return message_json(message, min(prefix(data), message.versions.last), data)
     except WireError:
-        return told
+        return encoded
 
 
 FORMATTERS = {
@@ -135,29 +144,29 @@ FORMATTERS = {
     "ShareGroupStateMessageFormatter": (SHARE_STATES, range(2)),
     "TransactionLogMessageFormatter": (TRANSACTIONS, range(1)),
 }
-"""Class -> what its topic holds, and the types of key that it prints."""
+"""For each formatter class, its topic and the record types that it prints."""
 
 
-def stored_line(formatter: str, found: Received) -> bytes:
-    """formatter: one of FORMATTERS. Nothing for records of other types."""
+def stored_line(formatter: str, record: Received) -> bytes:
+    """Format a record as one of FORMATTERS does. Return b"" for a record of another type."""
     topic, types = FORMATTERS[formatter]
-    if not found.key:
+    if not record.key:
         return b""
     try:
-        kind = prefix(found.key)
+        kind = prefix(record.key)
         if kind not in types:
             return b""
-        known = stored_messages(topic)[kind]
+        schemas = stored_messages(topic)[kind]
         document: dict[str, Any] = {
-            "key": {"type": kind, "data": message_json(known.key, kind, found.key)},
+            "key": {"type": kind, "data": message_json(schemas.key, kind, record.key)},
             "value": None,
         }
-        if found.value is not None:
-            version = prefix(found.value)
+        if record.value is not None:
+            version = prefix(record.value)
             document["value"] = {
                 "version": version,
-                "data": message_json(known.value, version, found.value),
+                "data": message_json(schemas.value, version, record.value),
             }
     except WireError as error:
-        raise Failed(f"{found.topic}-{found.partition} at offset {found.offset}: {error}") from None
-    return text(document).encode("utf-8", "backslashreplace") + b"\n"
+        raise Failed(f"{record.topic}-{record.partition} at offset {record.offset}: {error}") from None
+    return compact_json(document).encode("utf-8", "backslashreplace") + b"\n"
